@@ -5,25 +5,28 @@ and versions. So every entry of a page must be a head that some proposal for the
 consist of pages that the answering node recorded while the client waited.
 
 A list with generations consists of consecutive pages and nothing else: each begins where the one before it ended. A
-list by S3 is assembled from pages: everything that it shows must be on them.
+list by S3 is assembled from pages: everything that it shows must be on them, and it must show what they all agree on.
 """
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import pairwise
 
-from checker.history.traced import Page, Served
+from checker.history.traced import Item, Page, Served
 from checker.operations import Operation
 from checker.verdict import HistoryFault
 
 Span = tuple[int, int]
 Spans = Callable[[Operation], Span]
 """The positions in the node's trace between which an operation was served."""
+Contents = set[tuple[str, int, bool, str | None]]
+"""Versions as they were proposed: path, id, whether it is a delete marker, and etag."""
 
 
 def check(served: Served, lists: Sequence[Operation], spans: Spans) -> Iterator[HistoryFault]:
     """The faults of successful lists, and of all pages. The last page of each list belongs to that list alone."""
     yield from _check_pages(served)
+    contents = _contents(served) if any(each.versions for each in lists) else set()
     last_pages: defaultdict[str, list[tuple[Operation, Sequence[int]]]] = defaultdict(list)
     for (after, before), operation in sorted(((spans(each), each) for each in lists), key=lambda each: each[0][::-1]):
         pages = {
@@ -31,7 +34,7 @@ def check(served: Served, lists: Sequence[Operation], spans: Spans) -> Iterator[
             for place, page in served.pages.get(operation.node, ())
             if after < place < before and page.prefix.startswith(operation.path)
         }
-        wrong = _out_of_order(operation) or _unexplained(operation, pages)
+        wrong = _out_of_order(operation) or _unexplained(operation, pages, contents) or _left_out(operation, pages)
         if wrong:
             yield _fault(operation, wrong)
         elif operation.paths is not None:
@@ -76,20 +79,58 @@ def _out_of_order(operation: Operation) -> str:
     return ""
 
 
-def _unexplained(operation: Operation, pages: Mapping[int, Page]) -> str:
+def _contents(served: Served) -> Contents:
+    """A proposal has the content of its latest version only, but each version was the latest when it was made."""
+    return {
+        (each.path, each.versions[-1], each.deleted, each.etag) for each in served.proposals.values() if each.versions
+    }
+
+
+def _unexplained(operation: Operation, pages: Mapping[int, Page], contents: Contents) -> str:
     """The first thing in a list by S3 that is on none of the pages."""
     where = f"in the trace of {operation.node} at that time"
+    if not pages:
+        return f"there is no page {where}"
+    if operation.paths is not None:
+        return ""
     items = [item for page in pages.values() for item in page.items]
     current = {(item.path, item.etag) for item in items if not item.deleted}
     for path, etag in operation.listed or ():
         if (path, etag) not in current:
             return f"{path} with etag {etag} is on no page {where}"
     versions = {(item.path, id, id == item.versions[-1]) for item in items for id in item.versions}
+    heads = {(item.path, item.versions[-1], item.deleted, item.etag) for item in items if item.versions}
     for version in operation.versions or ():
         if (version.path, version.version, version.is_latest) not in versions:
             latest = "the latest" if version.is_latest else "an older one"
             return f"{version.path} with version {version.version} as {latest} is on no page {where}"
+        shown = version.path, version.version, version.deleted, version.etag
+        content = "a delete marker" if version.deleted else f"etag {version.etag}"
+        if version.is_latest and shown not in heads:
+            return f"{version.path} with {content} as its latest version is on no page {where}"
+        if shown not in contents:
+            return f"{version.path} is listed with {content} as version {version.version}, which nobody proposed"
     return ""
+
+
+def _left_out(operation: Operation, pages: Mapping[int, Page]) -> str:
+    """The first thing that a list by S3 lacks, whichever of the pages it was assembled from."""
+    paths = {path for path, _ in operation.listed or ()}
+    versions = {(each.path, each.version) for each in operation.versions or ()}
+    for item in dict.fromkeys(item for page in pages.values() for item in page.items):
+        lacks_object = operation.listed is not None and not item.deleted and item.path not in paths
+        lacks_version = operation.versions is not None and any((item.path, id) not in versions for id in item.versions)
+        if (lacks_object or lacks_version) and all(
+            item in page.items for page in pages.values() if _covers(page, item)
+        ):
+            what = item.path if lacks_object else f"a version of {item.path}"
+            return f"{what} is left out, though all pages in the trace of {operation.node} at that time have it"
+    return ""
+
+
+def _covers(page: Page, item: Item) -> bool:
+    is_after = page.after is None or item.path > page.after
+    return item.path.startswith(page.prefix) and is_after and (page.next_after is None or item.path <= page.next_after)
 
 
 def _last_pages(entries: Sequence[tuple[str, int]], pages: Sequence[tuple[int, Page]]) -> list[int]:

@@ -5,8 +5,11 @@ both together show that the answers reflect what the nodes did. So
 
     a write that succeeded has an acknowledgement at the node that answered, for a proposal with its write id, and that
     proposal matches the answer (generation, etag) and the request (condition);
-    a write that failed has no acknowledged effect;
-    a read has an event at the node that answered, at the generation in the answer, which it shares with no other read.
+    if it was replayed, the answer matches the proposal that applied it;
+    a write takes effect once, though it may be proposed in several ballots;
+    a write that failed has no acknowledged effect, and one that was refused has the outcome that its status means;
+    a read has an event at the node that answered, at the generation in the answer, which it shares with no other read,
+    and what it returned was proposed as that generation.
 
 The section `answers` of the manifest names these events.
 
@@ -19,11 +22,12 @@ from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from heapq import heappop, heappush
+from itertools import chain
 from typing import Final
 
 from checker.history import pages
 from checker.history.generations import CONFLICT, GONE, NEVER_WRITTEN, NULL_VERSION, PRECONDITION_FAILED
-from checker.history.traced import Acknowledged, Served
+from checker.history.traced import Acknowledged, Served, TracedEvent
 from checker.manifest import Answers
 from checker.operations import Operation
 from checker.verdict import HistoryFault
@@ -36,8 +40,13 @@ Span = tuple[int, int]
 OPERATIONS: Final = {"copy": "put", "tag": "amend"}
 """The names of clients' operations in proposals, where they differ."""
 LISTS: Final = ("list", "list_versions")
-DECIDED: Final = frozenset((NEVER_WRITTEN, CONFLICT, GONE, PRECONDITION_FAILED))
-"""Statuses of writes that failed because of what the replicas agreed that they found."""
+DECIDED: Final[dict[int | None, tuple[str, ...]]] = {
+    NEVER_WRITTEN: ("unchanged",),
+    GONE: ("unchanged",),
+    CONFLICT: ("refused", "replayed"),
+    PRECONDITION_FAILED: ("refused",),
+}
+"""Statuses of writes that failed because of what the replicas agreed that they found, and the outcomes behind each."""
 
 
 def check(served: Served, operations: Sequence[Operation], answers: Answers) -> list[HistoryFault]:
@@ -52,49 +61,89 @@ def check(served: Served, operations: Sequence[Operation], answers: Answers) -> 
         if (span := _check_write(served, write, faults)) is not None:
             pinned[write.node].append((write, span))
     faults += _check_failed(served, writes)
-    faults += _check_unasked(served, [operation for operation in operations if operation.is_write], answers)
-    windows = {node: _Windows(own) for node, own in pinned.items()}
+    all_writes = [operation for operation in operations if operation.is_write]
+    faults += _check_unasked(served, all_writes, answers)
+    faults += _check_once(served, all_writes)
+    windows = {node: _Windows(pinned[node]) for node in sorted({operation.node for operation in judged})}
     for node, own_writes in pinned.items():
         faults += _check_times(windows[node], own_writes)
+    for write in filter(_is_refusal_without_id, writes):
+        faults += _check_refusal(served, write, windows[write.node])
     reads: defaultdict[tuple[str, str], list[Operation]] = defaultdict(list)
     for operation in judged:
         if operation.kind == "get" and operation.outcome == "ok":
             reads[operation.node, operation.path].append(operation)
     for (node, path), own in reads.items():
-        faults += _check_reads(served.reads.get((node, path), []), own, windows.get(node) or _Windows([]))
+        faults += _check_reads(served.reads.get((node, path), []), own, windows[node])
+        faults += _check_contents(served, own)
     if answers.list is not None:
         lists = [each for each in judged if each.kind in LISTS and each.outcome == "ok"]
-        faults += pages.check(served, lists, lambda each: (windows.get(each.node) or _Windows([])).of(each))
+        faults += pages.check(served, lists, lambda each: windows[each.node].of(each))
     return faults
+
+
+def is_looked_for(operation: Operation) -> bool:
+    """Must this answer have an event? A node may fail a request before it takes any step."""
+    return operation.outcome == "ok" or _is_decided(operation) or _is_refusal_without_id(operation)
+
+
+def _is_decided(write: Operation) -> bool:
+    return write.is_write and write.outcome == "failed" and write.status in DECIDED and write.is_id_traced
+
+
+def _is_refusal_without_id(write: Operation) -> bool:
+    """An upload that copies its parts does not count: it may be refused for the state of their source."""
+    is_refused = write.is_write and write.outcome == "failed" and write.status == PRECONDITION_FAILED
+    return is_refused and not write.is_id_traced and not (write.parts and write.source)
 
 
 def _check_write(served: Served, write: Operation, faults: list[HistoryFault]) -> Span | None:
     """Check a decided write against what its node acknowledged; return where that is in the node's trace."""
     is_ok = write.outcome == "ok"
-    if not is_ok and not (write.outcome == "failed" and write.status in DECIDED and write.is_id_traced):
+    if not is_ok and not _is_decided(write):
         return None
     found = served.answered(write)
-    if not found and write.parts and served.reads.get((write.node, write.path)):
-        return None  # the upload was already complete: the node found that out by a read, and wrote nothing
+    if not found and _was_complete(served, write):
+        return None
     if not found:
         what = "it succeeded" if is_ok else f"it failed with status {write.status}"
         faults.append(_fault(write, f"{write.node} answered that {what}, but its trace acknowledges no such write"))
         return None
-    differences = [_differences(write, each) for each in found]
+    differences = [_differences(served, write, each) for each in found]
     if all(differences):
         faults += [_fault(write, text) for text in differences[-1]]
     return found[0].place, found[-1].place
 
 
-def _differences(write: Operation, found: Acknowledged) -> list[str]:
+def _was_complete(served: Served, write: Operation) -> bool:
+    """May it be an upload that was already complete? The node finds that out by a read, and writes nothing."""
+    generation = write.generation or 0
+    is_read = any(found >= generation for _, found in served.reads.get((write.node, write.path), ()))
+    return write.parts > 0 and is_read and bool(_makers(served, write))
+
+
+def _makers(served: Served, write: Operation) -> list[TracedEvent]:
+    """The proposals, by any node, to make what this write was answered with."""
+    return [
+        proposal
+        for proposal in served.applied.get((write.path, write.generation or 0), ())
+        if proposal.operation == OPERATIONS.get(write.kind, write.kind) and write.etag in (None, proposal.etag)
+    ]
+
+
+def _differences(served: Served, write: Operation, found: Acknowledged) -> list[str]:
     """The differences between the proposal and the client's request or answer."""
     proposal = found.proposal
     if write.outcome == "ok" and found.outcome == "refused":
         return [f"{write.node} answered that it succeeded, but its trace says that it was refused"]
-    if write.status == PRECONDITION_FAILED and found.outcome != "refused":
-        return [f"{write.node} refused it for its condition, but its trace says that it was {found.outcome}"]
+    if write.outcome == "failed" and found.outcome not in DECIDED[write.status]:
+        return [f"{write.node} refused it with status {write.status}, but its trace says that it was {found.outcome}"]
     if write.kind == "tag":
         return []  # a tag reads the object, changes it, and writes it back
+    is_replay = write.outcome == "ok" and found.outcome == "replayed"
+    if is_replay and not _was_applied(served, write, found):
+        answer = f"generation {write.generation} and etag {write.etag}"
+        return [f"{write.node} replayed it with {answer}, but no trace has applied it so by then"]
     compared: dict[str, tuple[object, object]] = {
         "kind": (OPERATIONS.get(write.kind, write.kind), proposal.operation),
         "condition": (write.condition, proposal.condition),
@@ -113,6 +162,39 @@ def _differences(write: Operation, found: Acknowledged) -> list[str]:
         for name, (answered, traced) in compared.items()
         if answered is not None and traced is not None and answered != traced
     ]
+
+
+def _was_applied(served: Served, write: Operation, replay: Acknowledged) -> bool:
+    """Is the answer to a retry what an earlier proposal under the same write id made?"""
+    return any(
+        first.write_id == replay.proposal.write_id and first.generation <= replay.generation
+        for first in _makers(served, write)
+    )
+
+
+def _check_once(served: Served, writes: Sequence[Operation]) -> Iterator[HistoryFault]:
+    """A write id makes one generation, and one more for each later write that used it: nodes forget old ids."""
+    by_id: defaultdict[tuple[str, str], list[Operation]] = defaultdict(list)
+    for write in writes:
+        by_id[write.path, write.sent_id].append(write)
+    made: defaultdict[tuple[str, str], set[int]] = defaultdict(set)
+    for (_, path, write_id), acknowledged in served.writes.items():
+        made[path, write_id].update(each.generation for each in acknowledged if each.outcome == "applied")
+    for key, own in by_id.items():
+        # a delete may be answered with a tombstone that it only found
+        answered = {each.generation or 0 for each in own if each.outcome == "ok" and each.kind == "put"}
+        generations = made[key] | answered
+        if made[key] and len(generations) > 1 + sum(bool(each.used_id) for each in own):
+            yield _fault(own[0], f"it took effect more than once, as the generations {sorted(generations)}")
+
+
+def _check_refusal(served: Served, write: Operation, windows: "_Windows") -> Iterator[HistoryFault]:
+    """Without a write id to find it by, the node must at least have refused a write of the path, or read it."""
+    after, before = windows.of(write)
+    key = write.node, write.path
+    places = chain(served.refusals.get(key, ()), (place for place, _ in served.reads.get(key, ())))
+    if not any(after < place < before for place in places):
+        yield _fault(write, f"{write.node} refused it, but its trace has no refusal or read of the path at that time")
 
 
 def _check_times(windows: "_Windows", writes: Sequence[tuple[Operation, Span]]) -> Iterator[HistoryFault]:
@@ -189,23 +271,36 @@ class _Windows:
 def _check_reads(
     events: Sequence[tuple[int, int]], reads: Sequence[Operation], windows: _Windows
 ) -> Iterator[HistoryFault]:
-    """Match the reads of a path at a node with events, one to one; a fault for each read that is left without one."""
-    by_generation: defaultdict[int | None, list[Operation]] = defaultdict(list)
-    for read in reads:
-        by_generation[None if _has_no_generation(read) else read.generation].append(read)
-    for generation, own in by_generation.items():
-        places = [place for place, found in sorted(events) if generation in (None, found)]
-        for read in _unmatched(places, own, windows):
-            what = "the path" if generation is None else f"generation {generation}"
-            yield _fault(read, f"{read.node} answered, but its trace has no read of {what} at that time")
+    """Match the reads of a path at a node with events, one to one; a fault for each read that is left without one.
 
-
-def _has_no_generation(read: Operation) -> bool:
-    """Did the answer have a version, which may be older than the head's generation, or nothing at all?
-
-    After a tombstone was forgotten, "nothing" is answered as generation 0, though the register continues above it.
+    An answer without a generation fits any event that the others leave. So does generation 0: after a tombstone was
+    forgotten, "nothing" is answered so, though the register continues above it.
     """
-    return not read.generation or read.version is not None
+    places: defaultdict[int, list[int]] = defaultdict(list)
+    for place, generation in sorted(events):
+        places[generation].append(place)
+    by_generation: defaultdict[int, list[Operation]] = defaultdict(list)
+    for read in reads:
+        by_generation[read.generation or 0].append(read)
+    without = by_generation.pop(0, [])
+    left = [read for generation, own in by_generation.items() for read in _unmatched(places[generation], own, windows)]
+    for read in left:
+        what = f"generation {read.generation}"
+        yield _fault(read, f"{read.node} answered, but its trace has no read of {what} at that time")
+    if without and not left:
+        for read in _unmatched(sorted(place for place, _ in events), reads, windows):
+            yield _fault(read, f"{read.node} answered, but its trace has too few reads of the path at that time")
+
+
+def _check_contents(served: Served, reads: Sequence[Operation]) -> Iterator[HistoryFault]:
+    """The history alone cannot tell what a generation holds if the answer to its write was lost."""
+    for read in reads:
+        proposals = served.applied.get((read.path, read.generation or 0))
+        if read.of_version is not None or not proposals:
+            continue
+        if not any(read.etag in (None, each.etag) and read.deleted in (None, each.deleted) for each in proposals):
+            found = "a deletion" if read.deleted else f"the etag {read.etag}"
+            yield _fault(read, f"it found {found} at generation {read.generation}, which nobody proposed")
 
 
 def _unmatched(places: Sequence[int], reads: Sequence[Operation], windows: _Windows) -> list[Operation]:

@@ -84,6 +84,10 @@ class Served:
         self.nodes: set[str] = set()
         self.proposals: dict[tuple[str, Hashable], TracedEvent] = {}
         """By path and the value of `known_by`."""
+        self.applied: defaultdict[tuple[str, int], list[TracedEvent]] = defaultdict(list)
+        """The proposals to make a generation, by path and generation. At most one of each was chosen."""
+        self.refusals: defaultdict[tuple[str, str], list[int]] = defaultdict(list)
+        """The places of acknowledged refusals, by node and path."""
         proposals = self.proposals
         applied: defaultdict[tuple[str, str | None], set[int]] = defaultdict(set)
         acknowledged: list[tuple[str, int, TracedEvent]] = []
@@ -100,6 +104,7 @@ class Served:
                 proposals[event.path, event.known_by] = event
                 if event.outcome == "applied":
                     applied[event.path, event.write_id].add(event.generation)
+                    self.applied[event.path, event.generation].append(event)
         for node, place, event in acknowledged:
             proposal = proposals.get((event.path, event.known_by))
             if proposal is None:
@@ -109,12 +114,15 @@ class Served:
             else:
                 shown = Acknowledged(place, event.outcome, event.generation, proposal)
                 self.writes[node, event.path, proposal.write_id or ""].append(shown)
+                if event.outcome == "refused":
+                    self.refusals[node, event.path].append(place)
+                    continue
                 generations = {event.generation}
                 if event.outcome == "unchanged":  # a delete that found nothing: the generation is that of other paths
                     generations.add(0)
                 if event.outcome == "replayed":  # a retry is answered with what the write made when it was applied
                     generations = applied[event.path, proposal.write_id]
-                for generation in generations if event.outcome != "refused" else ():
+                for generation in generations:
                     self.made[node, event.path, generation].append(shown)
 
     def answered(self, write: Operation) -> Sequence[Acknowledged]:

@@ -1,0 +1,166 @@
+"""Runs whose history is linearizable, but is not what their traces or run.json say; and honest runs much like them."""
+
+from typing import Any
+
+from msgspec.structs import replace
+
+from checker.operations import ListedVersion, Operation
+from checker.run_file import RunFile
+from checker.tests.honest_register import PATH, etag_of
+from checker.tests.rules.records import Line, Records
+from checker.tests.test_history import delete, get, operation, put
+from checker.tests.test_history_scans import accept, answer
+
+
+def write(ballot: int, write_id: str, generation: int, outcome: str = "applied", **fields: Any) -> list[Line]:
+    """A proposal of a put, and its acknowledgement."""
+    both = {"path": fields.get("path", PATH), "ballot": [ballot, "n1"], "generation": generation, "outcome": outcome}
+    usual = {"operation": "put", "condition": "none", "etag": etag_of(write_id), "versions": [0], "size_bytes": 9}
+    return [{"event": "Propose", "write_id": write_id} | both | usual | fields, {"event": "Acknowledge"} | both]
+
+
+def read(generation: int) -> Line:
+    return {"event": "Read", "path": PATH, "generation": generation}
+
+
+def page(*items: object, **fields: Any) -> Line:
+    return {"event": "List", "prefix": "a/", "after": None, "next_after": None, "items": items} | fields
+
+
+def listed(**shown: Any) -> Operation:
+    kind = "list_versions" if "versions" in shown else "list"
+    return operation("l", 60, 70, kind=kind, path="a/", node="n1", **shown)
+
+
+def null(etag: str | None, *, is_latest: bool = True, path: str = PATH) -> ListedVersion:
+    return ListedVersion(path, 0, is_latest, etag is None, etag)
+
+
+E1, E2, LAST = etag_of("w1"), etag_of("w2"), "a/z"
+W1, T1 = put("w1", 0, 10, 1, node="n1"), write(1, "w1", 1)
+W2, T2 = put("w2", 20, 30, 2, node="n1"), write(2, "w2", 2)
+V2, TV2 = replace(W2, versioned=True, version=2), write(2, "w2", 2, versioned=True, versions=[0, 2])
+WZ, TZ = put("w2", 20, 30, 1, node="n1", path=LAST), write(1, "w2", 1, path=LAST)
+ITEM, ITEM_V2, ITEM_Z = (PATH, 1, E1, False, [0]), (PATH, 2, E2, False, [0, 2]), (LAST, 1, E2, False, [0])
+LATEST = ListedVersion(PATH, 2, True, False, E2)
+LOST, LOST_DELETE = put("u", 0, None, node="n1"), delete("d", 0, None, node="n1")
+"""A write without an answer lets a history explain much that traces do not."""
+READ = get("r", 40, 50, 1, "w1", node="n1")
+REFUSED = put("f", 20, 30, node="n1", outcome="failed", status=412, condition="absent")
+REFUSAL = write(2, "f", 1, "refused", condition="absent")
+BY_S3 = replace(REFUSED, is_id_traced=False)
+UPLOAD = replace(W1, parts=2, is_id_traced=False)
+REPLAY = write(3, "w1", 1, "replayed")
+SCANNED = [accept(1, PATH), answer(1, [(PATH, 1)])]
+
+RIGHT = {
+    "writes and a read": Records([W1, REFUSED, READ], [*T1, *REFUSAL, read(1)]),
+    "a replay of what another node proposed": Records([W1], REPLAY, {"n2": T1[:1]}),
+    "a write that lost its first ballot": Records([W1], [T1[0], *write(2, "w1", 1)]),
+    "a write under an id that nodes have forgotten": Records(
+        [W1, replace(W2, used_id="w1")], T1 + write(2, "w1", 2, etag=E2)
+    ),
+    "an upload that was already complete": Records([UPLOAD], [read(1)], {"n2": T1}),
+    "a refusal by S3": Records([W1, BY_S3], T1 + REFUSAL),
+    "a refusal by S3 after a read": Records([W1, BY_S3], [*T1, read(1)]),
+    "a list of versions": Records(
+        [W1, V2, listed(versions=[LATEST, null(E1, is_latest=False)])], [*T1, *TV2, page(ITEM_V2)]
+    ),
+    "a list without what only one of two pages has": Records(
+        [W1, LOST_DELETE, listed(listed=[])], [*T1, page(ITEM), page()]
+    ),
+}
+
+WRONG = {
+    # writes
+    "a write that was never acknowledged": Records([W1], T1[:1]),
+    "a write that its node only read": Records([W1], [read(1)], {"n2": T1}),
+    "a refusal that is in no trace": Records([W1, REFUSED], T1),
+    "a success that was a refusal": Records([W1], write(1, "w1", 1, "refused")),
+    "a refusal that was a replay": Records([W1, REFUSED], T1 + write(2, "f", 1, "replayed", condition="absent")),
+    "a conflict that was no refusal": Records(
+        [W1, replace(REFUSED, status=409)], T1 + write(2, "f", 1, "unchanged", condition="absent")
+    ),
+    "a refusal at another generation": Records([W1, replace(REFUSED, generation=7)], T1 + REFUSAL),
+    "a refusal by S3 that is in no trace": Records([W1, BY_S3], T1),
+    "a refusal by S3 from before it was sent": Records([W1, BY_S3], REFUSAL + T1),
+    **{
+        f"a write that was proposed with another {name}": Records(
+            [replace(W1, condition_etag="e", condition_generation=0)], [T1[0] | {name: value}, T1[1]]
+        )
+        for name, value in {
+            "operation": "mark",
+            "condition": "absent",
+            "condition_etag": "0",
+            "condition_generation": 7,
+            "version": 7,
+            "versioned": True,
+            "etag": "0",
+        }.items()
+    },
+    "a write by S3 of another size": Records([replace(W1, size_bytes=8, is_id_traced=False)], T1),
+    "a delete that made another generation": Records(
+        [W1, delete("d", 20, 30, 2, node="n1")], T1 + write(2, "d", 3, operation="delete", size_bytes=0)
+    ),
+    "a replay with another etag": Records([replace(W1, etag="0")], [T1[0], *REPLAY]),
+    "a replay with the generation that it found": Records(
+        [LOST, replace(W1, generation=2)], [T1[0], *write(2, "u", 2, etag=E1), *write(3, "w1", 2, "replayed")]
+    ),
+    "a replay of a generation that was not made yet": Records(
+        [LOST, replace(W1, generation=2)], [write(1, "w1", 2)[0], *REPLAY]
+    ),
+    "a write that took effect at two nodes": Records([W1], T1, {"n2": write(2, "w1", 2)}),
+    "a write without an answer that took effect twice": Records([LOST], write(1, "u", 1) + write(2, "u", 2)),
+    "a failed write that took effect": Records([put("w1", 0, 10, node="n1", outcome="failed", status=503)], T1),
+    "a write that no client sent": Records([W1], T1 + T2),
+    "an attempt of a size that no client sent": Records([replace(LOST, size_bytes=8)], write(1, "u", 1)[:1]),
+    "writes acknowledged in the wrong order": Records([W1, W2], T2 + T1),
+    "an upload that nobody completed": Records([UPLOAD], [read(1)]),
+    "an upload that was not complete when it was read": Records([UPLOAD], [read(0)], {"n2": T1}),
+    # reads
+    "a read that is in no trace": Records([W1, READ], T1),
+    "a read from before it was sent": Records([W1, READ], [read(1), *T1]),
+    "a read of a version at another generation": Records(
+        [W1, V2, get("r", 40, 50, 2, "w2", node="n1", version=2)], [*T1, *TV2, read(1)]
+    ),
+    "two reads of one event, one of which found nothing": Records(
+        [W1, READ, get("q", 0, 50, 0, node="n1")], [*T1, read(1)]
+    ),
+    "a read of another write than the one that took effect": Records(
+        [LOST, put("w1", 0, None), READ], [*write(1, "u", 1), read(1)]
+    ),
+    "a read of a deletion where a put took effect": Records(
+        [W1, LOST, LOST_DELETE, get("r", 40, 50, 2, node="n1")], [*T1, *write(2, "u", 2), read(2)]
+    ),
+    # lists
+    "a page with a head that nobody proposed": Records([W1], [*T1, page((PATH, 1, "0", False, [0]))]),
+    "a list that is not its page": Records([W1, listed(paths=[(PATH, 1)])], [*T1, page()]),
+    "an empty list without a page": Records([listed(listed=[])]),
+    "paths out of order": Records([W1, WZ, listed(listed=[(LAST, E2), (PATH, E1)])], [*T1, *TZ, page(ITEM, ITEM_Z)]),
+    "versions out of order": Records(
+        [W1, WZ, listed(versions=[null(E2, path=LAST), null(E1)])], [*T1, *TZ, page(ITEM, ITEM_Z)]
+    ),
+    "an object that is on no page": Records([W1, listed(listed=[(PATH, E1)])], [*T1, page()]),
+    "the latest version listed as an older one": Records(
+        [W1, listed(versions=[null(E1, is_latest=False)])], [*T1, page(ITEM)]
+    ),
+    "the null version listed as it was before": Records(
+        [W1, W2, listed(versions=[null(E1)])], [*T1, *T2, page((PATH, 2, E2, False, [0]))]
+    ),
+    "an older null version listed as a delete marker": Records(
+        [W1, V2, listed(versions=[LATEST, null(None, is_latest=False)])], [*T1, *TV2, page(ITEM_V2)]
+    ),
+    "a list without the null version": Records([W1, V2, listed(versions=[LATEST])], [*T1, *TV2, page(ITEM_V2)]),
+    "a list without an object of its page": Records([W1, LOST_DELETE, listed(listed=[])], [*T1, page(ITEM)]),
+    # scans
+    "a scan without what was accepted": Records([], [accept(1, PATH), answer(1, [])]),
+    "a scan with another head": Records([], [accept(1, PATH), answer(1, [(PATH, 2)])]),
+    "a scan with another count": Records([], [accept(1, PATH), answer(1, [(PATH, 1)], count=2)]),
+    "a scan before the node had caught up": Records([], [answer(0, []), {"event": "Back", "commit": 1}]),
+    "a page without what its scans had": Records([], [*SCANNED, page(cause=["n1.1.2"])]),
+    # run.json
+    "fewer operations than were counted": Records([W1], T1, run=RunFile(operations={"total": 2})),
+    "a client's last line missing": Records([W1], T1, run=RunFile(clients={"w1": 2})),
+    "a stopped node without a trace": Records([W1], T1, run=RunFile(stopped=["n2"])),
+    "a stopped node without its Stop": Records([W1], T1, run=RunFile(stopped=["n1"])),
+}

@@ -1,0 +1,43 @@
+"""Tiny runs, written by hand, and what the checker's own rules say of them. No trace is replayed."""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from checker import history
+from checker.load import TraceFile, Traces
+from checker.operations import Operation
+from checker.run_file import RunFile, contradictions
+from checker.tests.test_history import REGISTER
+
+Line = dict[str, Any]
+Judge = Callable[[], list[str]]
+"""Returns the objections to one run, by the rules as they are at the time of the call."""
+
+
+@dataclass(frozen=True)
+class Records:
+    """A history, the trace of n1, the traces of other nodes, and run.json."""
+
+    operations: Sequence[Operation]
+    trace: Sequence[Line] = ()
+    others: Mapping[str, Sequence[Line]] = field(default_factory=dict)
+    run: RunFile = field(default_factory=RunFile)
+
+    def judge_in(self, folder: Path) -> Judge:
+        """Write the traces to this folder."""
+        (folder / "traces").mkdir(parents=True)
+        traces = Traces(REGISTER, ())
+        for node, lines in {"n1": self.trace, **self.others}.items():
+            if lines:
+                file = folder / "traces" / f"{node}.1.ndjson"
+                numbered = [{"seq": seq} | line for seq, line in enumerate(lines, start=1)]
+                file.write_bytes(msgspec.json.Encoder().encode_lines(numbered))
+                traces.files.append(TraceFile(file, node, 1, 0, has_stop=lines[-1]["event"] == REGISTER.stop))
+        return lambda: [
+            *contradictions(self.run, traces, self.operations),
+            *(fault.text for fault in history.check(folder, REGISTER.answers, self.operations)),
+        ]
