@@ -12,11 +12,10 @@ The event of a page names the answers that it was merged from. What all of them 
 may be: that depends on what was found when the replicas were asked for them.
 """
 
-import re
 from bisect import bisect_left, bisect_right, insort
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from functools import reduce
+from functools import cache, reduce
 from operator import xor
 from pathlib import Path
 from typing import NamedTuple, cast
@@ -25,6 +24,7 @@ import msgspec
 import xxhash
 
 from checker.errors import CannotCheck
+from checker.history.traced import lines_of
 from checker.manifest import Scans
 from checker.split import slot_of
 from checker.verdict import HistoryFault
@@ -104,8 +104,9 @@ class _Disk:
                 yield path, digest, is_marker
 
 
-def _decoder(scans: Scans) -> Callable[[bytes], _Line]:
-    stamp = ("stamp", Stamp | None, msgspec.field(name=scans.stamp, default=None))
+@cache
+def _decoder(stamp_field: str) -> Callable[[bytes], _Line]:
+    stamp = ("stamp", Stamp | None, msgspec.field(name=stamp_field, default=None))
     line = msgspec.defstruct("Line", [stamp], bases=(_Line,), gc=False)
     return msgspec.json.Decoder(cast(type[_Line], line)).decode
 
@@ -115,7 +116,7 @@ def check(run: Path, scans: Scans, page: str | None = None, internal: str | None
 
     `page` is the event of a page, and no page has paths that begin with `internal`. Raises CannotCheck.
     """
-    decode = _decoder(scans)
+    decode = _decoder(scans.stamp)
     pages: list[tuple[str, _Line]] = []
     merged: dict[str, _Merged] = {}
     texts: defaultdict[str, list[tuple[int, Path, bytes]]] = defaultdict(list)
@@ -123,12 +124,10 @@ def check(run: Path, scans: Scans, page: str | None = None, internal: str | None
         node, _, incarnation = file.stem.rpartition(".")
         texts[node].append((int(incarnation), file, file.read_bytes()))
     names = (scans.answer, scans.lose, scans.back, *scans.steps, *([page] if page else []))
-    kinds = "|".join(map(re.escape, names))
-    concerned = re.compile(rf'^.*"event": ?"(?:{kinds})".*\n'.encode(), re.MULTILINE)
     for node, own in sorted(texts.items()):
         disks: defaultdict[int, _Disk] = defaultdict(_Disk)
         for _, file, text in sorted(own):
-            lines = [_read(file, text, line, decode) for line in concerned.finditer(text)]
+            lines = [_read(file, text, start, line, decode) for start, line in lines_of(text, names)]
             back = [(line.disk, line.commit) for line in lines if line.event == scans.back]
             pages += [(node, line) for line in lines if line.event == page]
             for answer, found in _in_order(lines, disks, scans):
@@ -165,11 +164,11 @@ def _covers(answer: _Line, path: str) -> bool:
     return (answer.after is None or path > answer.after) and (answer.until is None or path <= answer.until)
 
 
-def _read(file: Path, text: bytes, line: "re.Match[bytes]", decode: Callable[[bytes], _Line]) -> _Line:
+def _read(file: Path, text: bytes, start: int, line: bytes, decode: Callable[[bytes], _Line]) -> _Line:
     try:
-        return decode(line[0])
+        return decode(line)
     except msgspec.MsgspecError as error:
-        number = text.count(b"\n", 0, line.start()) + 1
+        number = text.count(b"\n", 0, start) + 1
         raise CannotCheck(f"{file}:{number}: {error}") from None
 
 

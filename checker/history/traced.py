@@ -5,7 +5,8 @@ The section `answers` of the manifest names these events. `served.py` checks the
 
 import re
 from collections import defaultdict
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
+from functools import cache
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
@@ -132,8 +133,17 @@ class Served:
         return self.made.get((write.node, write.path, write.generation or 0), ())
 
 
-def _decoder(answers: Answers) -> "msgspec.json.Decoder[Any]":
-    by = msgspec.field(default=None, name=answers.known_by)
+def lines_of(text: bytes, kinds: Iterable[str]) -> Iterator[tuple[int, bytes]]:
+    """The whole lines of a trace that are events of these kinds, each with its offset."""
+    # a pattern that begins with a literal is several times faster than one that matches from the start of each line
+    for found in re.finditer(rf'"event": ?"(?:{"|".join(map(re.escape, kinds))})".*\n'.encode(), text):
+        start = text.rfind(b"\n", 0, found.start()) + 1
+        yield start, text[start : found.end()]
+
+
+@cache
+def _decoder(known_by: str) -> "msgspec.json.Decoder[Any]":
+    by = msgspec.field(default=None, name=known_by)
     fields: list[tuple[str, Any] | tuple[str, Any, Any]] = [
         ("event", str),
         ("path", str, ""),
@@ -161,10 +171,8 @@ def _decoder(answers: Answers) -> "msgspec.json.Decoder[Any]":
 
 def _events(run: Path, answers: Answers) -> Iterator[tuple[str, int, TracedEvent]]:
     """The events that account for answers, with their nodes and places, in each node's order."""
-    decode = _decoder(answers).decode
+    decode = _decoder(answers.known_by).decode
     names = (*answers.proposals, answers.acknowledgement, answers.read, answers.list or answers.read)
-    kinds = "|".join(map(re.escape, names))
-    lines = re.compile(rf'^.*"event": ?"(?:{kinds})".*\n'.encode(), re.MULTILINE)
     files = []
     for file in run.glob("traces/*.ndjson"):
         node, _, incarnation = file.stem.rpartition(".")
@@ -172,10 +180,10 @@ def _events(run: Path, answers: Answers) -> Iterator[tuple[str, int, TracedEvent
     before = 0
     for node, _, file in sorted(files):
         text = file.read_bytes()
-        for line in lines.finditer(text):
+        for start, line in lines_of(text, names):
             try:
-                yield node, before + line.start(), decode(line[0])
+                yield node, before + start, decode(line)
             except msgspec.MsgspecError as error:
-                number = text.count(b"\n", 0, line.start()) + 1
+                number = text.count(b"\n", 0, start) + 1
                 raise CannotCheck(f"{file}:{number}: {error}") from None
         before += len(text)
