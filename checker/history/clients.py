@@ -64,7 +64,6 @@ def _check_condition(read: Operation) -> Iterator[HistoryFault]:
     if read.outcome != "ok" or read.deleted is not False or read.etag is None:
         return  # there was no object to evaluate the condition on
     is_met = {
-        "exists": True,
         "absent": False,
         "etag_is": read.etag == read.condition_etag,
         "etag_is_not": read.etag != read.condition_etag,

@@ -86,7 +86,7 @@ WRONG = {
     "a refusal by S3 from before it was sent": Records([W1, BY_S3], REFUSAL + T1),
     **{
         f"a write that was proposed with another {name}": Records(
-            [replace(W1, condition_etag="e", condition_generation=0)], [T1[0] | {name: value}, T1[1]]
+            [replace(W1, condition_etag="e", condition_generation=0)], [T1[0] | {"size_bytes": 0, name: value}, T1[1]]
         )
         for name, value in {
             "operation": "mark",
@@ -117,6 +117,7 @@ WRONG = {
     "writes acknowledged in the wrong order": Records([W1, W2], T2 + T1),
     "an upload that nobody completed": Records([UPLOAD], [read(1)]),
     "an upload that was not complete when it was read": Records([UPLOAD], [read(0)], {"n2": T1}),
+    "an upload of another size, and a read": Records([replace(UPLOAD, size_bytes=8)], [*T1, read(1)]),
     # reads
     "a read that is in no trace": Records([W1, READ], T1),
     "a read from before it was sent": Records([W1, READ], [read(1), *T1]),

@@ -1,0 +1,100 @@
+"""False histories, each of which breaks as few rules as it can. They name no node, so no join applies."""
+
+from msgspec.structs import replace
+
+from checker.operations import Operation
+from checker.tests import test_history as plain
+from checker.tests import test_history_versions as versions
+from checker.tests.honest_register import PATH, sha256_of
+from checker.tests.rules.records import Records
+from checker.tests.test_history import W1, delete, get, put, refused
+from checker.tests.test_history_versions import copy, erase, get_version, listed, listed_versions, tag
+
+READ = get("r", 20, 30, 1, "w1")
+UNSHOWN = replace(READ, sha256=None)
+DELETED = delete("d", 20, 30, 2)
+V1, V2 = versions.W1, versions.W2
+LOST = put("u", 0, None)
+TAGGED = tag("t", 20, 30, 2)
+
+WRONG: dict[str, list[Operation]] = {
+    **{name: history for name, (history, _, _) in (plain.WRONG | versions.WRONG).items()},
+    # each client by itself
+    "a read with a write id": [W1, replace(READ, after=0, write_id="r")],
+    "a deletion where nothing was ever written": [get("r", 0, 5, 0, deleted=True)],
+    "a client's first line missing": [W1, replace(READ, op=2, after=1)],
+    "a client that does two things at once": [W1, replace(READ, after=0), replace(READ, op=2, after=1)],
+    "a success with the status of an error": [replace(W1, status=503)],
+    "an object withheld from a read that asked for presence": [W1, replace(UNSHOWN, condition="exists")],
+    "an object shown to a read that asked for absence": [W1, replace(READ, condition="absent")],
+    "an object shown to a read that asked for another": [W1, replace(READ, condition="etag_is", condition_etag="0")],
+    "an object shown to a read that had it": [W1, replace(READ, condition="etag_is_not", condition_etag=W1.etag)],
+    # makers
+    "two tags that made one generation": [V1, TAGGED, tag("t2", 20, 30, 2)],
+    "a delete that claims the generation of a put": [W1, delete("d", 0, 10, 1, deleted=None)],
+    "two conditional deletes that made one tombstone, beside an unknown one": [
+        W1,
+        delete("u", 0, None),
+        *(delete(client, 20, 30, 2, condition="exists") for client in ("d1", "d2")),
+    ],
+    "a body at a second generation, beside an unknown write": [W1, LOST, get("r", 20, 30, 2, "w1")],
+    "bytes that nobody wrote, beneath a deleted version": [
+        V1,
+        V2,
+        erase("d", 40, 50, 2, 3),
+        versions.get("r", 60, 3, "x", 0),
+    ],
+    # preconditions
+    "an unknown write that asked for absence and replaced an object": [
+        W1,
+        replace(LOST, condition="absent"),
+        get("r", 20, 30, 2, "u"),
+    ],
+    "a put that asked for absence and replaced what was tagged": [
+        V1,
+        TAGGED,
+        versions.put("w3", 40, 50, 3, condition="absent"),
+    ],
+    "a put that asked for presence and was the first": [replace(W1, condition="exists")],
+    "a put that asked for presence and was refused": [W1, refused(put("f", 20, 30, condition="exists"))],
+    "a put that excluded another etag and was refused": [
+        W1,
+        refused(put("f", 20, 30, condition="etag_is_not", condition_etag="0")),
+    ],
+    # versions, lists and copies
+    "a version that is current again, with other bytes": [
+        V1,
+        V2,
+        erase("d", 40, 50, 2, 3),
+        versions.get("r", 60, 3, "w2", 1),
+    ],
+    "an older version that is current, beside an unknown delete that had no effect": [
+        V1,
+        V2,
+        erase("u", 35, None, 2),
+        erase("d", 40, 50, 0, 3),
+        versions.get("r", 60, 3, "w1", 1),
+        get_version("v", 70, 2, 3, "w2"),
+    ],
+    "a version that is listed with another etag": [V1, listed_versions("l", 20, (1, "x"))],
+    "a list with another etag than is read after a tag": [
+        replace(V1, etag=None, versioned=False, version=None),
+        listed("l", 12, (V1.path, "x")),
+        TAGGED,
+        versions.get("r", 40, 2, "w1", None),
+    ],
+    "a copy with the etag of its source, and other bytes": [
+        V1,
+        copy("c", 40, 1, V1.path, "w1", path="b/c", sha256=sha256_of("x")),
+    ],
+}
+
+COLLECTED = [{"event": "Collect", "path": PATH, "was_generation": 2}]
+RECORDS = {name: Records(operations) for name, operations in WRONG.items()} | {
+    "a put that asked for the generation before a forgotten one": Records(
+        [W1, DELETED, put("w3", 40, 50, 3, condition="generation_is", condition_generation=1)], COLLECTED
+    ),
+    "a put that asked for absence and was refused at a forgotten tombstone": Records(
+        [W1, DELETED, refused(put("f", 40, 50, condition="absent"))], COLLECTED
+    ),
+}

@@ -1,0 +1,69 @@
+"""Tries each weakening of the checker's rules on the kept corruptions: `python -m checker.tests.rules.trial`."""
+
+import cProfile
+import importlib
+import pkgutil
+import sys
+import tempfile
+import tomllib
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from checker import history, run_file
+from checker.tests.rules import histories, joins
+from checker.tests.rules.records import Judge, Records
+from checker.tests.rules.weakening import weakenings
+
+CORRUPTIONS: Final = histories.RECORDS | joins.WRONG
+ARGUED: Final[dict[str, str]] = tomllib.loads(Path(__file__).with_name("argued.toml").read_text())
+NOTES: Final = (history.unjudged,)
+"""The sentences of these functions refuse nothing."""
+
+
+def let_through(corruptions: Mapping[str, Records], room: Path) -> dict[str, str]:
+    """For each weakening, a corruption that is refused without it and accepted with it; "" if there is none."""
+    judges = {name: each.judge_in(room / str(number)) for number, (name, each) in enumerate(corruptions.items())}
+    calls = {name: _calls(judge) for name, judge in judges.items() if judge()}
+    names = [each.name for each in pkgutil.walk_packages(history.__path__, f"{history.__name__}.")]
+    found = {}
+    for weakening in weakenings([history, run_file, *map(importlib.import_module, names)]):
+        if weakening.function not in NOTES:
+            reaching = [name for name, called in calls.items() if id(weakening.function.__code__) in called]
+            with weakening.applied():
+                found[weakening.name] = next((name for name in reaching if _accepts(judges[name])), "")
+    return found
+
+
+def _calls(judge: Judge) -> set[int]:
+    """The ids of the code that judges a run: weakening anything else cannot change the verdict."""
+    with cProfile.Profile() as profile:
+        judge()
+    return {id(entry.code) for entry in profile.getstats()}
+
+
+def _accepts(judge: Judge) -> bool:
+    try:
+        return not judge()
+    except (AssertionError, AttributeError, LookupError, TypeError):
+        return False  # a checker that crashes has accepted nothing
+
+
+def main() -> int:
+    """Print each weakening with its corruption or its argument; return 1 if one has neither."""
+    with tempfile.TemporaryDirectory(prefix="rules-") as room:
+        found = let_through(CORRUPTIONS, Path(room))
+    for name, corruption in found.items():
+        status = "needed" if corruption else "argued" if name in ARGUED else "MISSED"
+        print(f"{status}  {name}\n        {corruption or ARGUED.get(name, 'no corruption gets through')}")
+    left = {name for name, corruption in found.items() if not corruption}
+    missed = left - ARGUED.keys()
+    print(
+        f"{len(found)} weakenings, {len(CORRUPTIONS)} corruptions: "
+        f"{len(found) - len(left)} let one through, {len(left - missed)} argued, {len(missed)} missed"
+    )
+    return 1 if missed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
