@@ -3,6 +3,7 @@
 Each write must have the condition that its `Ship` event claims. A deletion must not remove anything newer than itself,
 unless the bytes were the same as those that the node had seen. And each `Doubt`, which reports that the archive has
 lost what was on record, must be explained by a late write; otherwise the record or the archive was wrong.
+An object that the archive took must name its `Ship`, and one that a trace calls `Shipped` must have been taken.
 """
 
 import re
@@ -16,7 +17,7 @@ import msgspec
 from tracegen.archive.face import Change
 from tracegen.archive.judge import Keys
 
-_SENT: Final = re.compile(rb'^.*"event": ?"(?:Ship|Look|Doubt)".*$', re.MULTILINE)
+_SENT: Final = re.compile(rb'^.*"event": ?"(?:Ship|Shipped|Look|Doubt)".*$', re.MULTILINE)
 
 
 class ArchiveEvent(msgspec.Struct, frozen=True, kw_only=True):
@@ -27,6 +28,7 @@ class ArchiveEvent(msgspec.Struct, frozen=True, kw_only=True):
     seq: int
     event: str
     path: str
+    cause: tuple[str, ...] = ()
     generation: int = 0
     deleted: bool = False
     condition: str = ""
@@ -60,7 +62,7 @@ def accusations(writes: Sequence[Change], events: Sequence[ArchiveEvent], keys: 
     for write in writes:
         if write.key.startswith(keys.prefix + keys.paths):
             arrived[write.key.removeprefix(keys.prefix)].append(write)
-    lines: list[str] = []
+    lines = list(_never_taken(writes, [each for each in events if each.path.startswith(keys.paths)]))
     for path, own in sorted(arrived.items()):
         sent = {ship.id: ship for ship in ships[path]}
         lines += filter(None, (_is_as_sent(path, write, sent) for write in own))
@@ -80,6 +82,11 @@ def _is_as_sent(path: str, write: Change, sent: Mapping[str, ArchiveEvent]) -> s
     """What is wrong with a write; "" if a node's trace has sent exactly this."""
     if write.ship and write.ship not in sent:
         return f"{path}: the archive was sent {write.ship}, which no trace has as a Ship of it"
+    if not write.is_delete and not write.is_refused:  # the last request of a refused upload has no metadata
+        if not write.ship:
+            return f"{path}: the archive took a write that names no Ship"
+        if write.generation != (claim := sent[write.ship].generation):
+            return f"{path}: the archive took generation {write.generation} from {write.ship}, which says {claim}"
     claimed = (
         [sent[write.ship]] if write.ship else [ship for ship in sent.values() if ship.deleted or not write.is_delete]
     )
@@ -89,6 +96,15 @@ def _is_as_sent(path: str, write: Change, sent: Mapping[str, ArchiveEvent]) -> s
     what = "a deletion" if write.is_delete else "a write"
     claims = ", ".join(f"{ship.id} says {_condition_text(ship.condition, ship.condition_etag)}" for ship in claimed)
     return f"{path}: {what} arrived with the condition {_condition_text(*asked)}; {claims or 'no trace has sent one'}"
+
+
+def _never_taken(writes: Sequence[Change], events: Sequence[ArchiveEvent]) -> Iterator[str]:
+    """Without this, a record that lacks writes would contradict nothing. Deletions do not name their `Ship`."""
+    untaken = {each.id for each in events if each.event == "Ship" and not each.deleted}
+    untaken -= {write.ship for write in writes if not write.is_refused}
+    for each in events:
+        if each.event == "Shipped" and untaken.intersection(each.cause):
+            yield f"{each.path}: {each.id} says that the archive took {each.cause[0]}, but it has no record of that"
 
 
 def _condition_text(condition: str, etag: str | None) -> str:

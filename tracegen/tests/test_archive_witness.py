@@ -70,12 +70,22 @@ def test_writes_that_arrive_as_the_traces_say_are_nothing_to_accuse() -> None:
             "a write arrived with the condition etag_is e0; n1.1.2 says etag_is e1",
         ),
         (put(SECOND, "e2", ship="n2.1.7"), "the archive was sent n2.1.7, which no trace has as a Ship of it"),
+        (put(SECOND, "e2", generation=5), "the archive took generation 5 from n1.1.2, which says 2"),
+        (put(SECOND, "e2", ship=""), "the archive took a write that names no Ship"),
         (delete("e1"), "a deletion arrived with the condition etag_is e1; n1.1.3 says etag_is e2"),
     ],
 )
 def test_a_write_that_asks_for_something_else_than_its_ship_claims_is_accused(write: Change, expected: str) -> None:
     (line,) = accusations([write], [SECOND, GONE], KEYS)
     assert line.startswith(f"run/k: {expected}")
+
+
+def test_a_shipment_that_a_trace_calls_done_was_taken_by_the_archive() -> None:
+    done = ArchiveEvent(node="n1", incarnation=1, seq=9, event="Shipped", path="run/k", cause=(FIRST.id,))
+    assert accusations([put(FIRST, "e1")], [FIRST, done], KEYS) == []
+    expected = ["run/k: n1.1.9 says that the archive took n1.1.1, but it has no record of that"]
+    assert accusations([], [FIRST, done], KEYS) == expected
+    assert accusations([put(FIRST, None, is_refused=True)], [FIRST, done], KEYS) == expected
 
 
 def test_a_late_deletion_may_remove_only_what_has_the_bytes_that_it_saw() -> None:
