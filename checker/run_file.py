@@ -19,6 +19,8 @@ class RunFile(msgspec.Struct, frozen=True):
     """
 
     id: str = ""
+    scenario: str = ""
+    seed: int | None = None
     adequate: bool = True
     inadequate: list[str] = []
     problems: list[str] = []

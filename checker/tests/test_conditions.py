@@ -5,10 +5,20 @@ import json
 from typer.testing import CliRunner
 
 from checker.cli import app
+from checker.conditions_command import ScenarioRow, by_scenario
+from checker.run_file import RunFile
 from checker.tests.conftest import LockRun
 
 LOOSE = "/\\ held <=> holder = n"
 SPLIT = "/\\ held => holder = n"
+
+
+def test_each_scenario_has_its_seeds_and_the_parts_that_only_it_evaluated() -> None:
+    runs = [("kills", 7, {"a", "b"}), ("kills", 3, {"b", "c"}), ("quiet", None, {"a"})]
+    assert by_scenario([(RunFile(scenario=name, seed=seed), parts) for name, seed, parts in runs]) == [
+        ScenarioRow("kills", "3..7", runs=2, evaluated=3, only_here=2),
+        ScenarioRow("quiet", "", runs=1, evaluated=1, only_here=0),
+    ]
 
 
 def test_what_stands_behind_a_premise_that_never_held_was_not_evaluated(lock: LockRun) -> None:
