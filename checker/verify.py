@@ -121,6 +121,8 @@ def _verify(run_dir: Path, options: Options, verdict: Verdict, stages: Stages, t
     verdict.spec = manifest.name
     run = read_run_file(run_dir)
     verdict.run = run.id or verdict.run
+    if not (run_dir / "run.json").is_file():
+        verdict.notes.append("there is no run.json, so nothing shows that the records are whole, or how the run ended")
     if not run.adequate:
         verdict.reasons.extend(f"the run is inadequate: {reason}" for reason in run.inadequate or ["it says no more"])
     verdict.problems.extend(run.problems)

@@ -429,6 +429,12 @@ def test_what_traces_say_was_forgotten_is_read_from_them(tmp_path: Path) -> None
 # -- what cannot be checked -------------------------------------------------------------------------------------------
 
 
+def test_errors_and_write_ids_that_are_not_looked_for_are_counted() -> None:
+    failed = put("a", 0, 1, node="n1", outcome="failed", status=503, is_id_traced=False)
+    errors, ids = unjudged([failed, refused(put("b", 0, 1, node="n1"))], REGISTER.answers)
+    assert errors.startswith("1 of 2 answers are errors") and ids.startswith("1 writes have other ids")
+
+
 def test_what_could_not_be_checked_is_counted_in_words() -> None:
     operations = [
         put("a", 0, None),

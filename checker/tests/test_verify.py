@@ -161,6 +161,12 @@ def test_a_problem_of_the_run_itself_is_a_refusal_wherever_the_verdict_is_shown(
     assert "n2 cannot read k001 any more" in (lock.path / "report.html").read_text()
 
 
+def test_a_verdict_says_so_if_the_run_has_no_record_of_itself(lock: LockRun) -> None:
+    options = Options(manifest=lock.manifest)
+    assert any("no run.json" in note for note in verify(lock.write(), options).notes)
+    assert verify(lock.write(id="run"), options).notes == []
+
+
 def test_a_trace_module_that_checks_nothing_gives_no_verdict(lock: LockRun) -> None:
     lock.turns(2)
     module = lock.manifest.parent / "LockTrace.tla"
