@@ -137,11 +137,13 @@ def _doubled(lines: Lines, at: int, _: random.Random) -> Lines | None:
     return [*lines[: at + 1], *lines[at:]]
 
 
-def _swapped(lines: Lines, at: int, _: random.Random) -> Lines | None:
-    """Swap an event with the next one of the same path."""
+def _swapped(lines: Lines, at: int, _: random.Random, *, is_cause: bool = False) -> Lines | None:
+    """Swap an event with the next one of the same path: with one that it caused if `is_cause`, else one it did not."""
     for other in range(at + 1, len(lines)):
         if lines[other].get("path") == lines[at].get("path"):
             first, second = lines[at], lines[other]
+            if (event_id(first) in second.get("cause", ())) != is_cause:
+                return None
             changed = list(lines)
             changed[at], changed[other] = second | {"rank": first["rank"]}, first | {"rank": second["rank"]}
             return changed
@@ -244,8 +246,15 @@ def tampered_operations(records: Records) -> Iterator[Tampered]:
 def tampered_events(records: Records) -> Iterator[Tampered]:
     """Each kind of event: dropped, doubled, swapped with the next, or with a field altered."""
     counted = {cause for line in chain.from_iterable(records.traces.values()) for cause in line.get("cause", ())}
+    spare_reads = _spare_reads(records)
+    swaps: dict[str, Change] = {
+        "swapped with the next": _swapped,
+        "swapped with its effect": partial(_swapped, is_cause=True),
+    }
 
     def kind_of(line: Line) -> str:
+        if line["event"] == "Read" and spare_reads[line["node"], line["path"]]:
+            return "Read (more than answers)"
         is_spare = line["event"] == "Report" and event_id(line) not in counted
         return "Report (not counted)" if is_spare else str(line["event"])
 
@@ -254,11 +263,20 @@ def tampered_events(records: Records) -> Iterator[Tampered]:
         kinds.setdefault(kind_of(line), set()).update(line.keys() - IS_WHICH)
     for kind, fields in sorted(kinds.items()):
         places = [(own, at) for own in records.traces.values() for at, line in enumerate(own) if kind_of(line) == kind]
-        for how, change in (_ways(fields) | {"swapped with the next": _swapped}).items():
+        for how, change in (_ways(fields) | swaps).items():
             changed = _at_one_of(places, change, random.Random(f"{kind} {how}"))
             if changed is not None:
                 name = next(name for name, own in records.traces.items() if own is changed[0])
                 yield Tampered(kind, how, records.with_trace(name, changed[1]))
+
+
+def _spare_reads(records: Records) -> Counter[tuple[str, str]]:
+    """By how many a node's reads of a path exceed its answers to clients' reads of it."""
+    lines = chain.from_iterable(records.traces.values())
+    reads = [line for line in lines if line["event"] == "Read" or line.get("operation") == "read"]
+    answers = [each for each in records.operations if _called(each) == "get (ok)"]
+    read, answered = (Counter((each["node"], each["path"]) for each in own) for own in (reads, answers))
+    return read - answered
 
 
 def _ways(fields: Iterable[str]) -> dict[str, Change]:
@@ -283,6 +301,8 @@ def _called(operation: Line) -> str:
 
 # -- the checker's objections ------------------------------------------------------------------------------------------
 
+ASKED: Final = ("node", "path", "kind", "condition*", "*_id", "versioned", "sha256", "size*", "status", "time", "*_us")
+"""What a client asked, when, and which error it got; not the operation's place among the client's lines."""
 INVISIBLE: Final = {
     "*: another time_ms": "clocks of nodes may be wrong, so nothing relies on them",
     "*: another tried": "the nodes asked before the one that answered; only that one's answer counts",
@@ -295,27 +315,28 @@ INVISIBLE: Final = {
     "list (*): another used_id": "a read has no write id",
     "list (*): another versioned": "a read makes no version",
     "list (*): another condition": "a list has no condition",
-    "get (failed): *": "a read that failed returned nothing",
-    "put (failed): *": "no node decided this write, so it is in no trace, and had no effect",
-    "delete (failed): *": "no node decided this write, so it is in no trace, and had no effect",
+    **{
+        f"* (failed): another {field}": "no node decided it, so it is in no trace, and had no effect" for field in ASKED
+    },
+    "* (failed): answers swapped": "no node decided either, so they differ only in what was sent, or in the error",
     "put (ok): another sha256": "the digest of a body that nobody read; its etag and its size are in the trace",
     "get (ok): another node": "that node answered the same read at that time, too",
     "* (refused): another time": "its client's first, when the node had answered nothing else that tells the time",
-    "* (ok): another outcome": "an operation without an answer claims less",
-    "* (ok): another status": "of a success the checker asks only that it was one",
+    "get (ok): another outcome": "only if the answer had nothing but its status, as that to a range beyond the end",
+    "* (ok): another status": "of a success the checker asks only that it was one; 200 or 201 is not judged",
     "* (refused): another status": "an operation without an answer claims less",
     "* (ok): another return_us": "a client that waited longer: it may have been answered at more moments",
     "* (refused): another invoke_us": "a client that waited longer: it may have been answered at more moments",
     "put (refused): another sha256": "a body that was never kept",
     "get (ok): another condition": "a condition on a path at which there was nothing to hold it against",
     "List: doubled": "a node may list more often than clients ask",
-    "Scan: dropped": "a replica may be asked less often; what clients received is in the page",
+    "Scan: dropped": "a replica that may have skipped rotten rows traces no answer",
     "Scan: doubled": "a replica may be asked twice",
     "Scan: another with_markers": "there are no delete markers without versions",
-    "Read: dropped": "a node may read more often than clients ask: a delete looks first whether there is anything",
+    "Read (more than answers): dropped": "it was for a list or a write, or its answer never reached the client",
     "Refuse: dropped": "nothing follows from a refusal",
     "Refuse: doubled": "a message may come twice, and be refused twice",
-    "List: another cause": "a page that names fewer answers claims less; whether they were enough shows in the history",
+    "List: another cause": "a replica that may have skipped rotten rows traces no answer, so a page may name too few",
     "Report (not counted): dropped": "nothing follows from an answer that no read counted",
     "Report (not counted): another path": "nothing was there, as on a path that nobody ever wrote",
     "Report (not counted): another read": "nothing follows from an answer that no read counted",

@@ -59,6 +59,13 @@ def test_answers_and_files_that_were_tampered_with_are_refused_without_a_replay(
     assert accepted == []
 
 
+@pytest.mark.parametrize(
+    "name", ["Read: dropped", "put (failed): dropped", "put (ok): another outcome", "Promise: swapped with its effect"]
+)
+def test_no_pattern_excuses_what_can_be_seen(name: str) -> None:
+    assert not is_invisible(name)
+
+
 @pytest.mark.deep
 def test_whatever_was_tampered_with_is_refused_unless_nobody_can_see_it(
     runs: tuple[Records, Records], tmp_path: Path

@@ -16,6 +16,7 @@ READS: Final = frozenset(("get", "list", "list_versions"))
 """All other kinds are writes, and have a write id."""
 REDIRECTION: Final = 300
 """Statuses below this mean success."""
+SERVER_ERROR: Final = 500
 
 
 def check(operations: Iterable[Operation]) -> list[HistoryFault]:
@@ -27,7 +28,7 @@ def check(operations: Iterable[Operation]) -> list[HistoryFault]:
             by_client[operation.client].append(operation)
             if operation.is_write != (operation.kind not in READS):
                 faults.append(_fault(operation, f"its write id is {operation.write_id or 'none'}"))
-        faults += _check_status(operation)
+        faults += _check_status(operation) if operation.is_write else _check_outcome(operation)
         if operation.generation == 0 and operation.deleted:
             faults.append(_fault(operation, "it was told that something is deleted which was never written"))
         if operation.kind == "get" and operation.condition != "none":
@@ -53,11 +54,20 @@ def _check_sequence(own: Sequence[Operation]) -> Iterator[HistoryFault]:
 
 
 def _check_status(operation: Operation) -> Iterator[HistoryFault]:
-    """A write succeeded if its status says so. Reads are exempt: "not found" is an answer too."""
-    if not operation.is_write or operation.status is None or operation.outcome == "unknown":
+    """A write succeeded if its status says so."""
+    if operation.status is None or operation.outcome == "unknown":
         return
     if (operation.outcome == "ok") != (operation.status < REDIRECTION):
         yield _fault(operation, f"its outcome is {operation.outcome}, but its status {operation.status}")
+
+
+def _check_outcome(read: Operation) -> Iterator[HistoryFault]:
+    """A read may succeed with the status "not found". No other rule looks at one that failed, so it must be empty."""
+    if read.outcome == "ok" and (read.status or 0) >= SERVER_ERROR:
+        yield _fault(read, f"its outcome is ok, but its status {read.status}")
+    found = read.generation, read.sha256, read.paths, read.listed, read.versions
+    if read.outcome == "failed" and any(each is not None for each in found):
+        yield _fault(read, "it failed, but has an answer")
 
 
 def _check_condition(read: Operation) -> Iterator[HistoryFault]:

@@ -25,6 +25,8 @@ WRONG: dict[str, list[Operation]] = {
     "a client's first line missing": [W1, replace(READ, op=2, after=1)],
     "a client that does two things at once": [W1, replace(READ, after=0), replace(READ, op=2, after=1)],
     "a success with the status of an error": [replace(W1, status=503)],
+    "a failed read that found something": [W1, replace(READ, outcome="failed")],
+    "a read that succeeded with the status of a server's error": [W1, replace(READ, status=503)],
     "an object withheld from a read that asked for presence": [W1, replace(UNSHOWN, condition="exists")],
     "an object shown to a read that asked for absence": [W1, replace(READ, condition="absent")],
     "an object shown to a read that asked for another": [W1, replace(READ, condition="etag_is", condition_etag="0")],
