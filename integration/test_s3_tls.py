@@ -29,8 +29,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from impl.api.http.accepting import ACCEPTED_AT_ONCE
+from impl.config.tls import TlsSettings, server_context
 from impl.errors import ConfigError
-from impl.tls import TlsSettings, server_context
 from integration.cluster import running, wait_until
 from integration.s3_cluster import KEYS, S3Nodes
 from integration.s3_fixtures import LARGE

@@ -26,7 +26,7 @@ import msgspec
 from impl.config.section import Faults, Section
 from impl.config.yaml_reader import BadYaml, read_yaml
 from impl.errors import ConfigError
-from impl.private_files import exposed_mode
+from impl.host.private_files import exposed_mode
 
 KEYS_MAX: Final = 10_000
 FILE_BYTES_MAX: Final = 8 * 1024 * 1024

@@ -28,11 +28,11 @@ from impl.config.settings import (
     Settings,
     TraceSettings,
 )
+from impl.config.tls import PeerTlsSettings, TlsSettings
 from impl.config.yaml_reader import BadYaml, read_yaml
 from impl.errors import ConfigError
+from impl.host.private_files import exposed_mode
 from impl.model import INLINE_BODY_BYTES_MAX, TOTAL_SLOTS
-from impl.private_files import exposed_mode
-from impl.tls import PeerTlsSettings, TlsSettings
 
 LAME_DUCK_S: Final = 7.0
 """Of a node that others can stand in for: more than HAProxy's three failed checks, 2 s apart; less than the 10 s after

@@ -10,9 +10,9 @@ from impl.access.settings import MonitoringSettings, NativeSettings
 from impl.api.http.limits import HttpLimits
 from impl.archive.settings import ArchiveSettings, ScanSettings
 from impl.cluster.registry.settings import RegistrySettings
+from impl.config.tls import PeerTlsSettings, TlsSettings
 from impl.errors import ConfigError
 from impl.model import TOTAL_SLOTS
-from impl.tls import PeerTlsSettings, TlsSettings
 
 
 class Address(msgspec.Struct, frozen=True):

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from impl.printable import printable
+from impl.host.printable import printable
 
 PROGRAM: Final = "python -m impl.server"
 JOIN_WAIT_S: Final = 30.0

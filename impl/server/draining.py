@@ -11,10 +11,10 @@ import msgspec
 from impl.api.membership import DRAIN, DrainAnswer, DrainRequest
 from impl.cluster.secret import Secret
 from impl.config.file import load
+from impl.config.tls import peer_context
 from impl.doors import RealClock
 from impl.errors import ConfigError
 from impl.server.asking import ask
-from impl.tls import peer_context
 
 LOOK_S: Final = 0.2
 

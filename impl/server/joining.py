@@ -15,7 +15,7 @@ from impl.config.file import settings_of
 from impl.config.settings import Address, Settings
 from impl.doors import RealClock
 from impl.errors import ConfigError, PeerError
-from impl.private_files import exposed_mode
+from impl.host.private_files import exposed_mode
 from impl.server.asking import ask
 from impl.server.command_line import complain
 from impl.server.sharing import SECRET_VARIABLE, Shared, with_data

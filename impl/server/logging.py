@@ -1,7 +1,7 @@
 """Logging to standard error: one JSON object per line for machines, or aligned text for people.
 
 Logged values may come from untrusted clients: neither format lets a control character reach the terminal
-(impl/printable.py).
+(impl/host/printable.py).
 """
 
 import io
@@ -14,7 +14,7 @@ import structlog
 from structlog.typing import EventDict, ExcInfo, Processor
 
 from impl.config.settings import LoggingSettings
-from impl.printable import printable, printable_json
+from impl.host.printable import printable, printable_json
 
 FORMATS: Final = ("human", "json")
 SHOWN: Final = "amberio.shown"

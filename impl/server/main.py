@@ -50,14 +50,15 @@ from impl.cluster.secret import Secret
 from impl.config.file import Tree, examine, load, read_tree
 from impl.config.section import Faults
 from impl.config.settings import NodeSettings, Settings
+from impl.config.tls import Certificate, PeerTlsSettings, peer_context, server_context
 from impl.doors import Clock, RealClock, RealRandom
 from impl.errors import AmberioError, ConfigError, InternalError
-from impl.freed_memory import FreedMemory
+from impl.host.freed_memory import FreedMemory
+from impl.host.private_files import PRIVATE_UMASK
 from impl.node.archiving.importer import no_bucket
 from impl.node.life.opening import Doors, accept_copies, initialise
 from impl.node.life.running import Running
 from impl.node.life.start import start_node
-from impl.private_files import PRIVATE_UMASK
 from impl.protocol.placement import Site
 from impl.server import command_line, peer_listener
 from impl.server import logging as logs
@@ -66,7 +67,6 @@ from impl.server.reloading import Reloads
 from impl.server.sharing import Shared, share
 from impl.server.stopping import StopSignals, first_of
 from impl.storage.layout import replacement
-from impl.tls import Certificate, PeerTlsSettings, peer_context, server_context
 
 
 class Start(msgspec.Struct, frozen=True):

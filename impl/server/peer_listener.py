@@ -17,8 +17,8 @@ from impl.api.metrics import METRICS
 from impl.api.native import HEALTH
 from impl.cluster.handshake import TARGET
 from impl.config.settings import NodeSettings, Settings
+from impl.config.tls import peer_context
 from impl.doors import RealClock, RealNetwork
-from impl.tls import peer_context
 
 
 def split(routes: Sequence[Route]) -> tuple[tuple[Route, ...], tuple[Route, ...]]:

@@ -19,7 +19,7 @@ from typing import Final, Protocol
 
 from impl.doors import make_directory_durably
 from impl.errors import ConfigError
-from impl.private_files import close_to_everybody
+from impl.host.private_files import close_to_everybody
 
 DATABASE: Final = "registers.db"
 LOCK: Final = "lock"

@@ -12,7 +12,7 @@ import structlog
 from impl.access.bucket import Bucket
 from impl.api.http.body import BodyStream
 from impl.errors import AmberioError, InternalError, MethodNotAllowed, TooLarge
-from impl.printable import printable, printable_json
+from impl.host.printable import printable, printable_json
 
 HeaderPairs = tuple[tuple[str, str], ...]
 BodyPieces = AsyncIterator[bytes | memoryview]

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from impl.api.http.exchange import error_answer, json_answer
 from impl.api.s3.wire.text import xml_text
 from impl.errors import NeverWritten
-from impl.printable import printable, printable_json
+from impl.host.printable import printable, printable_json
 from impl.server.command_line import complain
 
 HOSTILE = "a\x1b[2Jb\rc\x9b31md\u202ee\x00f\x7f\ng"

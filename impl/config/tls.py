@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 
 from impl.errors import ConfigError
-from impl.private_files import exposed_mode
+from impl.host.private_files import exposed_mode
 
 
 class TlsSettings(msgspec.Struct, frozen=True):
