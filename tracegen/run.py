@@ -25,12 +25,13 @@ from tracegen.convergence import Held, await_convergence
 from tracegen.discarded import discarded
 from tracegen.errors import HarnessError
 from tracegen.history import Recorder, RunClock
-from tracegen.nemesis.inject import Injection, coordinator_of, inject
+from tracegen.nemesis.inject import Injection, inject
 from tracegen.operations import Listed
 from tracegen.places import RunPlaces
 from tracegen.report import OPERATIONS_MIN, OVERLAPPING_MIN, Evidence, RunReport, reasons_against
 from tracegen.scenario import Scenario
 from tracegen.schedule import PlannedFault, plan
+from tracegen.systems.amberio import coordinator_of
 from tracegen.unnoticed import noticed
 from tracegen.workload.alive import await_answers, write_everywhere
 from tracegen.workload.api import api_of

@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from tracegen.backend.face import Cluster
-from tracegen.errors import HarnessError, Lost, NotSent
+from tracegen.errors import HarnessError
 from tracegen.history import Recorder
 from tracegen.nemesis.archive_cut import ArchiveCut
 from tracegen.nemesis.archive_down import ArchiveDown
@@ -147,25 +147,6 @@ async def _await_write(node: str, recorder: Recorder, seed: str) -> str:
     after_s = random.Random(f"{seed}/mid_write").uniform(*MID_WRITE_S)
     await asyncio.sleep(after_s)
     return f"; struck {after_s * 1000:.0f} ms after a write to {node} began"
-
-
-async def coordinator_of(path: str, cluster: Cluster) -> str:
-    """The preferred replica of a path, according to the cluster. Raises HarnessError if no node answers."""
-    reasons = []
-    for node in cluster.nodes:
-        connection = cluster.connection(node)
-        try:
-            answer = await connection.request("GET", f"/_/api/v1/slots/resolve?path={path}", (), None, 1.0)
-            return msgspec.json.decode(answer.body, type=_Resolved).replicas[0]
-        except (NotSent, Lost, msgspec.MsgspecError, IndexError) as error:
-            reasons.append(f"{node}: {error}")
-        finally:
-            connection.close()
-    raise HarnessError(f"no node says who coordinates {path}: {'; '.join(reasons)}")
-
-
-class _Resolved(msgspec.Struct):
-    replicas: list[str]
 
 
 def _injection(
