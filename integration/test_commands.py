@@ -3,11 +3,9 @@
 `test_tutorial.py` runs those of the tutorial, and `test_quickstart.py` starts servers.
 """
 
-import io
 import re
 import shlex
 from collections.abc import Iterable, Iterator
-from contextlib import redirect_stderr, redirect_stdout
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -21,6 +19,7 @@ import tracegen.cli
 from impl.config.file import settings_of
 from impl.config.yaml_reader import read_yaml
 from impl.server import command_line
+from impl.server.program import PROGRAM
 from integration.clone import Clone
 from integration.test_documents import DOCUMENTS, ROOT
 
@@ -29,7 +28,12 @@ INLINE = re.compile(r"(?<!`)`([^`\n]+)`(?!`)")
 OURS = re.compile(r"(?:[A-Z_]+=\S+ +)*(?:\.venv/bin/)?(tracegen|checker|make|python -m impl\.\w+) +(.*)")
 OF_SERVER = re.compile(r"(?:start|join|drain|undrain|quickstart) .+")
 """How the documents call a command of the server in a sentence."""
-APPS = {"tracegen": tracegen.cli.app, "checker": checker.cli.app, "python -m impl.volumes": impl.volumes.command.app}
+APPS = {
+    "tracegen": tracegen.cli.app,
+    "checker": checker.cli.app,
+    "python -m impl.volumes": impl.volumes.command.app,
+    PROGRAM: command_line.app,
+}
 TARGETS = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE))
 
 
@@ -84,15 +88,10 @@ def refusal(program: str, arguments: list[str]) -> str:
     """Why the program does not take these arguments, or ""."""
     if program == "make":
         return ", ".join({argument for argument in arguments if "=" not in argument} - TARGETS)
-    output = io.StringIO()
+    command, *rest = command_line.with_command(arguments) if program == PROGRAM else arguments
     try:
-        with redirect_stderr(output), redirect_stdout(output):
-            if program == "python -m impl.server":
-                command_line.parse(arguments)
-            else:
-                commands_of(program)[arguments[0]].make_context(arguments[0], arguments[1:])
-    except SystemExit as error:
-        return output.getvalue() if error.code else ""
+        if command != "--help":
+            commands_of(program)[command].make_context(command, rest)
     except Exception as error:
         return f"{type(error).__name__} {error}"
     return ""
@@ -107,7 +106,7 @@ def test_a_command_in_a_document_takes_these_arguments(document: Path, monkeypat
     assert [(*call, why) for call in called(shown_in(text)) if (why := refusal(*call))] == []
     inline = [f"python -m impl.server {code}" if OF_SERVER.fullmatch(code) else code for code in INLINE.findall(text)]
     wrong = [(*call, why) for call in called(inline) if (why := refusal(*call))]
-    assert [each for each in wrong if "MissingParameter" not in each[2] and "are required" not in each[2]] == []
+    assert [each for each in wrong if "MissingParameter" not in each[2]] == []
 
 
 NODE = {"node_id": "n1", "bind_addr": "127.0.0.1:8080", "tls_bind_addr": "127.0.0.1:8443", "disks": [{"path": "/disk"}]}

@@ -29,7 +29,7 @@ import sys
 from impl.api.s3.bucket.bucket_guard import BucketGuard
 async def settle(self, bucket, path, generation, token): pass
 BucketGuard.settle = settle
-from impl.server.main import main
+from impl.server.command_line import main
 sys.exit(main(sys.argv[1:]))
 """
 

@@ -16,6 +16,7 @@ from impl.api.s3.wire import errors as s3_errors
 from impl.api.s3.wire.error_answers import NODE_ERRORS
 from impl.errors import AmberioError, ConfigError, InternalError, RegistryUnavailable
 from impl.server import command_line
+from impl.server.program import PROGRAM
 from impl.volumes import command as volumes
 
 OF_COMMANDS: Final = (ConfigError, RegistryUnavailable)
@@ -91,7 +92,7 @@ def _of_iceberg() -> Iterator[Sequence[str]]:
 
 def _of_commands() -> Iterator[Sequence[str]]:
     programs: Mapping[str, Mapping[str, Sequence[str]]] = {
-        command_line.PROGRAM: command_line.EXIT_CODES,
+        PROGRAM: command_line.EXIT_CODES,
         "python -m impl.volumes": {"": volumes.EXIT_CODES},
         "checker": checker.exit_codes.EXIT_CODES,
         "tracegen": tracegen.exit_codes.EXIT_CODES,

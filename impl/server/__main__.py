@@ -1,8 +1,9 @@
-"""`python -m impl.server`, and `amberio` where it is installed. See main.py."""
+"""`python -m impl.server`, and `amberio` where it is installed. See command_line.py."""
 
 from typing import NoReturn
 
-from impl.server.main import leave, main
+from impl.server.command_line import main
+from impl.server.main import leave
 
 
 def run() -> NoReturn:

@@ -1,17 +1,23 @@
-"""The command line of `python -m impl.server` and its help. main.py implements the commands."""
+"""The commands of `python -m impl.server`, their help and their exit codes. main.py does the work."""
 
-import argparse
+import os
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Final
+from typing import Annotated, Final
 
-from impl.host.printable import printable
+import typer
 
-PROGRAM: Final = "python -m impl.server"
+from impl.config.tls import PeerTlsSettings
+from impl.errors import AmberioError
+from impl.host.private_files import PRIVATE_UMASK
+from impl.node.life.opening import accept_copies, initialise
+from impl.server.main import from_cluster, from_file, run, serve
+from impl.server.program import PROGRAM, complain
+
 JOIN_WAIT_S: Final = 30.0
 DRAIN_WAIT_S: Final = 30.0
-AS_WRITTEN: Final = argparse.RawDescriptionHelpFormatter
+HELP: Final = ("-h", "--help")
 
 EXIT_CODES: Final = {
     "start": ("stopped, or initialised", "failed while running: the log says why", "cannot start as asked"),
@@ -22,205 +28,174 @@ EXIT_CODES: Final = {
 }
 """What 0, 1 and 2 mean, for each command; "" if it never ends so. Also for `docs/errors.md`."""
 
+ABOUT: Final = """Run one node of an Amberio cluster. SIGTERM or SIGINT stops it; SIGHUP reloads its configuration.
 
-def _codes(command: str) -> str:
-    return "exit codes: " + "; ".join(f"{code} {says}" for code, says in enumerate(EXIT_CODES[command]) if says)
+Without a command, the options are those of start. A cluster of one node needs this config.yaml (chmod 600):
 
-
-EXAMPLE: Final = f"""
-examples:
-  {PROGRAM} quickstart ./data                        # a server to look at, with keys of its own
-  {PROGRAM} --config config.yaml --node n1           # the same as start --conf config.yaml --node n1
-  {PROGRAM} join cluster://10.0.0.1:8080 --node n2   # n2 gets the configuration from a node that runs
-
-where config.yaml (chmod 600) is, for a cluster of one:
-
+\b
   initial_cluster:
     nodes:
-      - {{node_id: n1, bind_addr: "127.0.0.1:8080", disks: [{{path: ./data/n1}}]}}
-  auth: {{cluster_secret: "${{AMBERIO_SECRET}}"}}
-
-{_codes("start")}
-"""
-START: Final = f"""
-A node whose disk is empty asks the others whether it is new, or has lost another one that they know of. So the nodes of
-a new cluster serve once all that share slots have been started; until then /_/api/v1/healthz says whom a node waits
-for. Where they cannot start together, say of each disk once that it is new, with --init. Never say so of a disk that
-replaces another: its node would vote for what it has forgotten.
-
-A node that the others have given up by mistake (healthz: "is an earlier disk of") is taken back by this command, too:
-stop it and start it again. It then takes over what the others have, as after a lost disk.
-
-examples:
-  {PROGRAM} start --conf config.yaml --node n1
-  {PROGRAM} start --conf config.yaml --node n1 --init   # this disk is new: nobody need be asked
-
-{_codes("start")}
-"""
-JOIN: Final = f"""
-The node must be one of the cluster's: which nodes there are is fixed when the cluster is initialised. It needs the
-cluster's secret, from the environment (AMBERIO_SECRET) or from a file, and no configuration file: a running node
-sends the configuration, without its secrets; the new node names the variables that it misses. Files that the
-configuration names (keys of S3, TLS) must be on this machine; relative paths begin at the working directory. With
---data, a copy of the configuration is kept there, and a later start needs no other node.
-
-examples:
-  AMBERIO_SECRET=... {PROGRAM} join cluster://10.0.0.1:8080 --node n2
-  {PROGRAM} join cluster://10.0.0.1:8080,10.0.0.3:8080 --node n2 --data /srv/amberio --secret-file secret
-
-{_codes("join")}
-"""
-QUICKSTART: Final = f"""
-The first start writes DIR/config.yaml and DIR/keys.yaml, for your eyes only, and each later start uses them. They are
-those of an ordinary server: edit them, or run the nodes with `start`. Clients on other machines are served only with
---host, such as --host 0.0.0.0.
-
-examples:
-  {PROGRAM} quickstart                       # one node, data in ./amberio-data
-  {PROGRAM} quickstart /srv/try --nodes 3    # three nodes on this machine; each write is on two disks at least
-
-{_codes("quickstart")}
-"""
-DRAIN: Final = f"""
-A node that drains finishes what it has to do and gets no new work: /_/api/v1/healthz answers 503, so that load
-balancers leave; other nodes name it last for its slots, and what one node does for a slot, another one does. It still
-serves whoever asks it, and votes as a replica until it is stopped: which node holds what is fixed, so nothing is moved,
-and while it is stopped its slots have one replica less. It drains until `undrain`, or until it starts again.
-
-examples:
-  {PROGRAM} drain --conf config.yaml --node n1      # waits until nothing is under way
-  {PROGRAM} undrain --conf config.yaml --node n1
-
-{_codes("drain")}
+      - {node_id: n1, bind_addr: "127.0.0.1:8080", disks: [{path: ./data/n1}]}
+  auth: {cluster_secret: "${AMBERIO_SECRET}"}
 """
 
 
-def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
-    """Parse the arguments; `command` in the result is the command to run. Exits with 2 if they are invalid."""
-    about = (
-        "Run one node of an Amberio cluster until SIGTERM or SIGINT, then finish what was asked and exit.\n"
-        "SIGHUP has it read its configuration again."
-    )
-    parser = argparse.ArgumentParser(PROGRAM, description=about, epilog=EXAMPLE, formatter_class=AS_WRITTEN)
-    commands = parser.add_subparsers(dest="command", metavar="COMMAND", title="commands")
-    _quickstart(commands)
-    _start(commands)
-    _join(commands)
-    _drain(commands, "drain", "have a node get no new work")
-    _drain(commands, "undrain", "have a node that drains get work again")
-    _options_of_start(parser)
-    options = parser.parse_args(arguments)
-    if options.command is None:
-        options.command = "start"
-        if options.config is None:
-            parser.error("give --config, or a command, such as quickstart; see --help")
-    return options
+def _epilog(command: str, *examples: str) -> str:
+    shown = "".join(f"  {PROGRAM} {example}\n" for example in examples)
+    codes = "; ".join(f"{code} {meaning}" for code, meaning in enumerate(EXIT_CODES[command]) if meaning)
+    return f"\b\nExamples:\n{shown}\nExit codes: {codes}."
 
 
-def complain(text: str) -> None:
-    """Report an error to the user on standard error; each line begins with the program's name."""
-    for line in text.split("\n"):
-        print(f"amberio: {printable(line)}", file=sys.stderr)
+app = typer.Typer(
+    help=ABOUT,
+    epilog=_epilog("start", "quickstart ./data", "--config config.yaml --node n1"),
+    add_completion=False,
+    rich_markup_mode=None,
+    context_settings={"help_option_names": HELP, "max_content_width": 120},
+)
+
+Config = Annotated[
+    Path,
+    typer.Option("--config", "--conf", metavar="FILE", readable=False, help="The cluster's configuration (YAML)."),
+]
+NodeId = Annotated[str, typer.Option(metavar="ID", help="One of the cluster's nodes.")]
+NoMigrate = Annotated[bool, typer.Option("--no-migrate", help="Refuse data of an older format; do not migrate it.")]
+NoDirectPath = Annotated[bool, typer.Option("--no-direct-path", help="Send every request through Tornado's handlers.")]
+AsJson = Annotated[bool, typer.Option("--json", help="Print the node's answer as JSON.")]
+DrainWait = Annotated[float, typer.Option(metavar="SECONDS", help="How long drain waits for requests in progress.")]
 
 
-def _start(commands: "argparse._SubParsersAction[argparse.ArgumentParser]") -> None:
-    about = "Run a node with a configuration."
-    parser = commands.add_parser(
-        "start", help="run a node", description=about, epilog=START, formatter_class=AS_WRITTEN
-    )
-    _options_of_start(parser, required=True)
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Run the command line, and return the exit code."""
+    os.umask(PRIVATE_UMASK)
+    try:
+        typer.main.get_command(app).main(with_command(sys.argv[1:] if arguments is None else arguments), PROGRAM)
+    except AmberioError as error:
+        complain(str(error))
+        return 2
+    except SystemExit as ended:
+        return int(ended.code or 0)
+    return 0
 
 
-def _quickstart(commands: "argparse._SubParsersAction[argparse.ArgumentParser]") -> None:
-    about = "Run a server to look at: one node, or several on this machine, with generated keys."
-    parser = commands.add_parser(
-        "quickstart",
-        help="run a server to look at, without a configuration",
-        description=about,
-        epilog=QUICKSTART,
-        formatter_class=AS_WRITTEN,
-    )
-    parser.add_argument(
-        "directory", nargs="?", type=Path, default=Path("amberio-data"), metavar="DIR", help="default: amberio-data"
-    )
-    parser.add_argument("--nodes", type=int, choices=range(1, 10), metavar="N", help="1 to 9 (default 1)")
-    parser.add_argument("--host", help="where to listen (default 127.0.0.1: this machine only)")
-    parser.add_argument("--port", type=int, help="of the first node (default: 8080, or the next that is free)")
+def with_command(arguments: Sequence[str]) -> list[str]:
+    """The arguments, with `start` in front if they begin with an option."""
+    is_implied = bool(arguments) and arguments[0].startswith("-") and arguments[0] not in HELP
+    return ["start", *arguments] if is_implied else list(arguments)
 
 
-def _join(commands: "argparse._SubParsersAction[argparse.ArgumentParser]") -> None:
-    about = "Run a node of a cluster with the configuration that another of its nodes sends."
-    parser = commands.add_parser(
-        "join", help="run a node without a configuration", description=about, epilog=JOIN, formatter_class=AS_WRITTEN
-    )
-    parser.add_argument("url", metavar="cluster://HOST:PORT", help="a node that runs; or several, with commas")
-    parser.add_argument("--node", required=True, metavar="ID", help="which of the cluster's nodes this one is")
-    parser.add_argument(
-        "--data",
-        action="append",
-        default=[],
-        metavar="DIR",
-        help="where to keep data, instead of where the configuration says; once for each of the node's disks",
-    )
-    parser.add_argument("--secret-file", type=Path, metavar="FILE", help="holds the cluster's secret (chmod 600)")
-    parser.add_argument(
-        "--peer-tls",
-        type=Path,
-        nargs=3,
-        metavar=("CERTIFICATE", "KEY", "CA"),
-        help="where nodes speak TLS with each other: the three files of peer_tls",
-    )
-    parser.add_argument(
-        "--wait",
-        type=float,
-        default=JOIN_WAIT_S,
-        metavar="SECONDS",
-        help=f"how long to ask while nobody answers (default {JOIN_WAIT_S:g})",
-    )
-    _options_of_running(parser)
+@app.command(epilog=_epilog("quickstart", "quickstart", "quickstart /srv/try --nodes 3"))
+def quickstart(
+    directory: Annotated[Path, typer.Argument(metavar="[DIR]", help="For data, keys and logs.")] = Path("amberio-data"),
+    nodes: Annotated[int | None, typer.Option(min=1, max=9, metavar="N", help="How many; 1 by default.")] = None,
+    host: Annotated[str | None, typer.Option(help="Where to listen; 127.0.0.1 by default.")] = None,
+    port: Annotated[int | None, typer.Option(help="The first node's; by default the first free one from 8080.")] = None,
+) -> None:
+    """Try the server, without writing a configuration.
+
+    The first start writes DIR/config.yaml and DIR/keys.yaml, readable only by you, and later starts use them. They are
+    ordinary files: edit them, or run the nodes with start. To serve other machines, use --host 0.0.0.0.
+    """
+    # imported late, here and below: a plain start needs no HTTP client
+    from impl.server.local_cluster import run_cluster
+    from impl.server.quickstart import Wanted, greeting, prepare
+
+    place = prepare(directory, Wanted(nodes, host, port))
+    if len(place.settings.nodes) > 1:
+        raise typer.Exit(run(run_cluster(place.configuration, place.settings, greeting(place))))
+    raise typer.Exit(run(serve(from_file(place.configuration, None), greeting=greeting(place))))
 
 
-def _drain(commands: "argparse._SubParsersAction[argparse.ArgumentParser]", name: str, about: str) -> None:
-    parser = commands.add_parser(
-        name, help=about, description=f"{about.capitalize()}.", epilog=DRAIN, formatter_class=AS_WRITTEN
-    )
-    parser.add_argument("--config", "--conf", type=Path, required=True, metavar="FILE", help="as for start")
-    parser.add_argument("--node", required=True, metavar="ID", help="which node; it must run")
-    parser.add_argument(
-        "--wait",
-        type=float,
-        default=DRAIN_WAIT_S,
-        metavar="SECONDS",
-        help=f"how long drain waits for what is under way (default {DRAIN_WAIT_S:g})",
-    )
-    parser.add_argument("--json", action="store_true", help="print the node's answer as JSON")
+@app.command(epilog=_epilog("start", "start --conf config.yaml --node n1", "start --conf config.yaml --node n1 --init"))
+def start(
+    config: Config,
+    node: Annotated[str | None, typer.Option(metavar="ID", help="Which node; optional in a cluster of one.")] = None,
+    init: Annotated[
+        bool, typer.Option("--init", help="Register the cluster's configuration, declare the disks new, and exit.")
+    ] = False,
+    restored: Annotated[
+        bool, typer.Option("--restored", help="Declare that ALL nodes were restored, and exit (docs/backup.md).")
+    ] = False,
+    no_migrate: NoMigrate = False,
+    no_direct_path: NoDirectPath = False,
+) -> None:
+    """Run a node from a configuration file.
+
+    A node with an empty disk asks the others whether it is new or has lost its disk. So a new cluster serves once all
+    nodes that share slots have started; until then, /_/api/v1/healthz names the missing ones. If they cannot start
+    together, run --init once for each. Never use --init for a replacement disk: the node would vote without the
+    promises that it has made.
+
+    If the others wrongly consider a node's disk lost (healthz: "is an earlier disk of"), restart the node. It then
+    recovers from the others, as after a lost disk.
+    """
+    own = from_file(config, node)
+    cluster, node_id = own.agreed.cluster, own.me.node_id
+    if init:
+        if own.agreed.notice:
+            complain(own.agreed.notice)
+        initialise(own.settings, cluster, node_id, may_migrate=not no_migrate)
+        what = "initialised" if own.agreed.is_fresh else "was initialised before"
+        print(f"{node_id}: cluster {cluster.cluster_id} {what}")
+    elif restored:
+        accept_copies(own.settings, cluster, node_id, may_migrate=not no_migrate)
+        print(f"{node_id}: continues from the restored copy; do the same for every node, then start them")
+    else:
+        raise typer.Exit(run(serve(own, direct=not no_direct_path, may_migrate=not no_migrate)))
 
 
-def _options_of_start(parser: argparse.ArgumentParser, required: bool = False) -> None:
-    parser.add_argument(
-        "--config",
-        "--conf",
-        type=Path,
-        required=required,
-        metavar="FILE",
-        help="the cluster's configuration (YAML); relative paths in it begin at its own directory",
+@app.command(
+    epilog=_epilog(
+        "join",
+        "join cluster://10.0.0.1:8080 --node n2",
+        "join cluster://10.0.0.1:8080,10.0.0.3:8080 --node n2 --data /srv/amberio --secret-file secret",
     )
-    parser.add_argument(
-        "--node", metavar="ID", help="which of initial_cluster.nodes this one is; may be left out where there is one"
-    )
-    parser.add_argument(
-        "--init", action="store_true", help="agree on the cluster's configuration, say that the disks are new, and exit"
-    )
-    parser.add_argument(
-        "--restored",
-        action="store_true",
-        help="say that the disks of ALL nodes were put back from copies, and exit (docs/backup.md)",
-    )
-    _options_of_running(parser)
+)
+def join(
+    url: Annotated[str, typer.Argument(metavar="cluster://HOST:PORT", help="A running node, or several with commas.")],
+    node: NodeId,
+    data: Annotated[
+        list[str] | None, typer.Option(metavar="DIR", help="Overrides a configured data directory; once for each disk.")
+    ] = None,
+    secret_file: Annotated[
+        Path | None, typer.Option(metavar="FILE", readable=False, help="Holds the cluster's secret (chmod 600).")
+    ] = None,
+    peer_tls: Annotated[
+        tuple[Path, Path, Path] | None,
+        typer.Option(metavar="CERTIFICATE KEY CA", help="The files of peer_tls, if the nodes use it."),
+    ] = None,
+    wait: Annotated[float, typer.Option(metavar="SECONDS", help="How long to retry if no node answers.")] = JOIN_WAIT_S,
+    no_migrate: NoMigrate = False,
+    no_direct_path: NoDirectPath = False,
+) -> None:
+    """Run a node with the configuration of a running one.
+
+    The node must be one of those that the cluster was initialised with. It needs the cluster's secret, from
+    AMBERIO_SECRET or a file. The configuration arrives without its secrets; the node lists any variables that it lacks.
+    Files that the configuration names (access keys, TLS) must be on this machine, and relative paths start at the
+    working directory. With --data, a copy of the configuration is kept there, so a later start needs no other node.
+    """
+    tls = PeerTlsSettings(*peer_tls) if peer_tls else None
+    own = from_cluster(url, node, data or [], secret_file=secret_file, peer_tls=tls, wait_s=wait)
+    raise typer.Exit(run(serve(own, direct=not no_direct_path, may_migrate=not no_migrate)))
 
 
-def _options_of_running(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument(
-        "--no-migrate", action="store_true", help="refuse data of an older format instead of migrating it"
-    )
-    parser.add_argument("--no-direct-path", action="store_true", help="send every request through Tornado's handlers")
+@app.command(epilog=_epilog("drain", "drain --conf config.yaml --node n1"))
+def drain(config: Config, node: NodeId, wait: DrainWait = DRAIN_WAIT_S, as_json: AsJson = False) -> None:
+    """Send new work away from a running node.
+
+    Its /_/api/v1/healthz answers 503, so that load balancers avoid it; other nodes list it last for its slots, and take
+    over its background work. It still answers any request, and votes until it is stopped. No data is moved: while it is
+    stopped, its slots have one replica less. It drains until undrain, or until it restarts.
+    """
+    from impl.server.draining import set_draining
+
+    raise typer.Exit(set_draining(config, node, wanted=True, wait_s=wait, as_json=as_json))
+
+
+@app.command(epilog=_epilog("undrain", "undrain --conf config.yaml --node n1"))
+def undrain(config: Config, node: NodeId, wait: DrainWait = DRAIN_WAIT_S, as_json: AsJson = False) -> None:
+    """Return a draining node to service."""
+    from impl.server.draining import set_draining
+
+    raise typer.Exit(set_draining(config, node, wanted=False, wait_s=wait, as_json=as_json))

@@ -1,9 +1,9 @@
 """`drain` and `undrain`: ask a running node to take no new work, and wait until it has finished what it had."""
 
-import argparse
 import os
 import sys
 import time
+from pathlib import Path
 from typing import Final
 
 import msgspec
@@ -19,13 +19,12 @@ from impl.server.asking import ask
 LOOK_S: Final = 0.2
 
 
-def drain(options: argparse.Namespace) -> int:
+def set_draining(config: Path, node_id: str, *, wanted: bool, wait_s: float, as_json: bool) -> int:
     """Run the command, and return the exit code. Raises AmberioError."""
-    settings = load(options.config, os.environ)
-    address = settings.node(options.node).peer_addr
+    settings = load(config, os.environ)
+    address = settings.node(node_id).peer_addr
     secret, clock = Secret(settings.auth.cluster_secret), RealClock()
     tls = peer_context(settings.peer_tls, is_server=False) if settings.peer_tls is not None else None
-    wanted = options.command == "drain"
 
     def request(method: str, body: bytes = b"") -> DrainAnswer:
         try:
@@ -34,16 +33,16 @@ def drain(options: argparse.Namespace) -> int:
             raise ConfigError(f"{address} answered what cannot be read: {error}; check its version") from None
 
     found = request("GET")
-    if found.node_id != options.node:
-        raise ConfigError(f"{address} is node {found.node_id}, not {options.node}; check its advertise_addr")
+    if found.node_id != node_id:
+        raise ConfigError(f"{address} is node {found.node_id}, not {node_id}; check its advertise_addr")
     answer = request("POST", msgspec.json.encode(DrainRequest(wanted)))
-    end_s = clock.monotonic_s() + options.wait
+    end_s = clock.monotonic_s() + wait_s
     while wanted and answer.requests and clock.monotonic_s() < end_s:
         if sys.stderr.isatty():
             print(f"{answer.node_id}: {answer.requests} requests under way ", end="\r", file=sys.stderr)
         time.sleep(LOOK_S)
         answer = request("GET")
-    print(msgspec.json.encode(answer).decode() if options.json else _summary(answer))
+    print(msgspec.json.encode(answer).decode() if as_json else _summary(answer))
     return 1 if wanted and answer.requests else 0
 
 

@@ -17,7 +17,7 @@ from impl.doors import RealClock
 from impl.errors import ConfigError, PeerError
 from impl.host.private_files import exposed_mode
 from impl.server.asking import ask
-from impl.server.command_line import complain
+from impl.server.program import complain
 from impl.server.sharing import SECRET_VARIABLE, Shared, with_data
 
 SCHEME: Final = "cluster://"

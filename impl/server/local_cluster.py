@@ -14,7 +14,7 @@ import urllib3
 
 from impl.config.settings import Address, Replication, Settings
 from impl.doors import RealClock
-from impl.server.command_line import complain
+from impl.server.program import complain
 from impl.server.stopping import StopSignals
 
 HEALTH: Final = "/_/api/v1/healthz"

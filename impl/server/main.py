@@ -4,7 +4,6 @@ If it cannot start (bad configuration, port in use, unknown node, locked data di
 standard error. `command_line.py` has the exit codes.
 """
 
-import argparse
 import asyncio
 import gc
 import os
@@ -54,14 +53,13 @@ from impl.config.tls import Certificate, PeerTlsSettings, peer_context, server_c
 from impl.doors import Clock, RealClock, RealRandom
 from impl.errors import AmberioError, ConfigError, InternalError
 from impl.host.freed_memory import FreedMemory
-from impl.host.private_files import PRIVATE_UMASK
 from impl.node.archiving.importer import no_bucket
-from impl.node.life.opening import Doors, accept_copies, initialise
+from impl.node.life.opening import Doors
 from impl.node.life.running import Running
 from impl.node.life.start import start_node
 from impl.protocol.placement import Site
-from impl.server import command_line, peer_listener
 from impl.server import logging as logs
+from impl.server import peer_listener
 from impl.server.receiving import receive
 from impl.server.reloading import Reloads
 from impl.server.sharing import Shared, share
@@ -82,53 +80,11 @@ class Start(msgspec.Struct, frozen=True):
     reread: Callable[[], Settings] | None = None
 
 
-def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the command line, and return the exit code."""
-    options = command_line.parse(arguments)
-    try:
-        if options.command in ("drain", "undrain"):
-            from impl.server.draining import drain  # only these commands need an HTTP client
-
-            return drain(options)
-        os.umask(PRIVATE_UMASK)
-        if options.command == "quickstart":
-            return _quickstart(options)
-        start = _join(options) if options.command == "join" else _start(options)
-        if options.command == "start" and options.init:
-            if start.agreed.notice:
-                command_line.complain(start.agreed.notice)
-            initialise(start.settings, start.agreed.cluster, start.me.node_id, may_migrate=not options.no_migrate)
-            what = "initialised" if start.agreed.is_fresh else "was initialised before"
-            print(f"{start.me.node_id}: cluster {start.agreed.cluster.cluster_id} {what}")
-            return 0
-        if options.command == "start" and options.restored:
-            accept_copies(start.settings, start.agreed.cluster, start.me.node_id, may_migrate=not options.no_migrate)
-            print(f"{start.me.node_id}: goes on from what was put back; say so of every node, then start them")
-            return 0
-        return run(serve(start, not options.no_direct_path, not options.no_migrate))
-    except AmberioError as error:
-        command_line.complain(str(error))
-        return 2
-
-
-def _quickstart(options: argparse.Namespace) -> int:
-    """Run one node in this process, or several in processes of their own."""
-    from impl.server.local_cluster import run_cluster  # as above
-    from impl.server.quickstart import Wanted, greeting, prepare
-
-    place = prepare(options.directory, Wanted(options.nodes, options.host, options.port))
-    nodes, welcome = place.settings.nodes, greeting(place)
-    if len(nodes) > 1:
-        return run(run_cluster(place.configuration, place.settings, welcome))
-    typed = ["start", "--conf", str(place.configuration), "--node", nodes[0].node_id]
-    return run(serve(_start(command_line.parse(typed)), greeting=welcome))
-
-
-def _start(options: argparse.Namespace) -> Start:
+def from_file(config: Path, node_id: str | None) -> Start:
     """A node with a configuration file."""
-    file: Path = options.config.absolute()
+    file = config.absolute()
     tree = read_tree(file)
-    settings, me = _checked(tree, file, options.node)
+    settings, me = _checked(tree, file, node_id)
     agreed = agree(EveryDisk([disk.path for disk in me.disks]), registry_of(settings.registry), _wanted(settings))
     return Start(settings, me, agreed, share(agreed.cluster, tree), partial(load, file, os.environ))
 
@@ -154,21 +110,27 @@ def _check_files(settings: Settings, faults: Faults) -> None:
     faults.raise_any()
 
 
-def _join(options: argparse.Namespace) -> Start:
+def from_cluster(
+    url: str,
+    node_id: str,
+    disks: Sequence[str],
+    *,
+    secret_file: Path | None,
+    peer_tls: PeerTlsSettings | None,
+    wait_s: float,
+) -> Start:
     """A node that fetches its configuration from another one."""
-    from impl.server import joining  # as above
+    from impl.server import joining  # late: a plain start needs no HTTP client
 
-    secret = joining.secret_of(os.environ, options.secret_file)
-    tls = peer_context(PeerTlsSettings(*options.peer_tls), is_server=False) if options.peer_tls else None
-    joined = joining.join(
-        options.url, options.node, options.data, secret=secret, environment=os.environ, wait_s=options.wait, tls=tls
-    )
+    secret = joining.secret_of(os.environ, secret_file)
+    tls = peer_context(peer_tls, is_server=False) if peer_tls else None
+    joined = joining.join(url, node_id, disks, secret=secret, environment=os.environ, wait_s=wait_s, tls=tls)
     settings = joined.settings
     _check_files(settings, Faults(joined.source))
-    me = settings.node(options.node)
-    seed = joining.SeedRegistry(options.url, joined.shared.record)
+    me = settings.node(node_id)
+    seed = joining.SeedRegistry(url, joined.shared.record)
     agreed = agree(EveryDisk([disk.path for disk in me.disks]), seed, _wanted(settings))
-    if options.data:
+    if disks:
         joining.keep(joined, me.disks[0].path)
     if joined.notice:
         agreed = msgspec.structs.replace(agreed, notice=joined.notice)

@@ -21,7 +21,7 @@ from impl.access.credentials import load as load_keys
 from impl.config.file import load
 from impl.config.settings import Address, Settings
 from impl.errors import ConfigError
-from impl.server.command_line import PROGRAM
+from impl.server.program import PROGRAM
 
 HOST: Final = "127.0.0.1"
 PORT: Final = 8080

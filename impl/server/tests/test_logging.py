@@ -13,7 +13,7 @@ from impl.api.http.exchange import error_answer, json_answer
 from impl.api.s3.wire.text import xml_text
 from impl.errors import NeverWritten
 from impl.host.printable import printable, printable_json
-from impl.server.command_line import complain
+from impl.server.program import complain
 
 HOSTILE = "a\x1b[2Jb\rc\x9b31md\u202ee\x00f\x7f\ng"
 """Clears the screen, overwrites its line, colours (by a C1 character), reverses the text, forges a line."""
