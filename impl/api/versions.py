@@ -8,6 +8,7 @@ the version, and the rest is a digest of its identity. So every node computes th
 from typing import Final
 
 import xxhash
+from ulid import ULID
 
 from impl.model import NULL_VERSION, Head
 from impl.protocol.change import recorded
@@ -17,8 +18,6 @@ VERSIONS_MAX: Final = 1000
 """The most versions that a path may have: its register holds them all."""
 PARTS_MAX: Final = 20_000
 """The most parts that all versions of a path may have together."""
-_ALPHABET: Final = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
-_CHARACTERS: Final = 26
 _RANDOM_BITS: Final = 80
 _TIME_BITS: Final = 48
 
@@ -33,7 +32,7 @@ def blob_id(path: str, version: Head) -> str:
     what = f"{version.version} {version.etag or ''} {path}"
     rest = xxhash.xxh3_128_intdigest(what.encode()) >> (128 - _RANDOM_BITS)
     number = (version.updated_at_ms % 2**_TIME_BITS) << _RANDOM_BITS | rest
-    return "".join(_ALPHABET[number >> 5 * place & 31] for place in reversed(range(_CHARACTERS)))
+    return str(ULID.from_int(number))
 
 
 def no_room(head: Head | None, parts: int, write_id: str | None) -> str | None:
