@@ -243,18 +243,18 @@ class Tiering(Collector):
         registers, size_bytes = self._archivist.pending
         progress = self.importer.progress
         return Lag(
-            registers,
-            size_bytes,
-            self._archivist.oldest_s,
-            self._archivist.set_aside,
-            self._archivist.failures,
-            self._circuit(),
-            self._reach.trouble,
-            self._settings.mode,
-            progress.is_done,
-            progress.imported,
-            progress.left_out,
-            progress.named,
+            pending=registers,
+            pending_bytes=size_bytes,
+            oldest_s=self._archivist.oldest_s,
+            set_aside=self._archivist.set_aside,
+            shipping_failures=self._archivist.failures,
+            circuit=self._circuit(),
+            trouble=self._reach.trouble,
+            mode=self._settings.mode,
+            is_import_done=progress.is_done,
+            imported=progress.imported,
+            left_out=progress.left_out,
+            not_imported=progress.named,
         )
 
     def _circuit(self) -> str:
