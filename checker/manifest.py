@@ -174,7 +174,7 @@ class Answers(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class Manifest:
     """A manifest that has been read and validated.
 
-    `history` names the check of the clients' histories, if any: generations (checker/history). `explore` is the module
+    `history` names the model of the clients' histories, if any (checker/history/models.py). `explore` is the module
     that searches on from the ends of traces, if any (checker/explore.py). `state` has the shapes of the spec's
     variables, and `shapes` the named shapes that they refer to (checker/tla_value.py); like `enabled`, they serve
     explanations only.
@@ -229,7 +229,7 @@ class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     durable: Durable | None = None
     domain: dict[str, Domain] = {}
     param: dict[str, Param] = {}
-    history: Literal["generations"] | None = None
+    history: str | None = None
     answers: Answers | None = None
     explore: str | None = None
     state: dict[str, str] = {}

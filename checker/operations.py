@@ -6,13 +6,14 @@ line, from its first attempt's invoke to its last one's return, however often it
 """
 
 from pathlib import Path
-from typing import Literal
+from typing import Literal, TypeVar
 
 import msgspec
 
 from checker.errors import CannotCheck
 
 HISTORY = "history.ndjson"
+Line = TypeVar("Line")
 
 
 class ListedVersion(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -95,14 +96,7 @@ class Operation(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 def read_operations(run: Path) -> list[Operation]:
     """All operations of a run, in file order. Raises CannotCheck, naming file and line, if anything is malformed."""
     path = run / HISTORY
-    try:
-        text = path.read_bytes()
-    except OSError as error:
-        raise CannotCheck(f"{path}: {error.strerror}; a run's clients write it") from error
-    try:
-        operations = msgspec.json.Decoder(Operation).decode_lines(text)
-    except msgspec.MsgspecError:
-        raise CannotCheck(_first_fault(path, text)) from None
+    operations = read_history(run, Operation)
     for number, operation in enumerate(operations, 1):
         if operation.return_us is None and operation.outcome != "unknown":
             raise CannotCheck(f"{path}:{number}: {operation.id} is {operation.outcome} but never returned")
@@ -111,8 +105,21 @@ def read_operations(run: Path) -> list[Operation]:
     return operations
 
 
-def _first_fault(path: Path, text: bytes) -> str:
-    decode = msgspec.json.Decoder(Operation).decode
+def read_history(run: Path, kind: type[Line]) -> list[Line]:
+    """The lines of a run's history, as values of any type that msgspec decodes. Raises CannotCheck."""
+    path = run / HISTORY
+    try:
+        text = path.read_bytes()
+    except OSError as error:
+        raise CannotCheck(f"{path}: {error.strerror}; a run's clients write it") from error
+    try:
+        return msgspec.json.Decoder(kind).decode_lines(text)
+    except msgspec.MsgspecError:
+        raise CannotCheck(_first_fault(path, text, kind)) from None
+
+
+def _first_fault(path: Path, text: bytes, kind: type[Line]) -> str:
+    decode = msgspec.json.Decoder(kind).decode
     for number, line in enumerate(text.split(b"\n"), 1):
         try:
             if line.strip():

@@ -19,10 +19,9 @@ from checker.coverage import never_taken
 from checker.errors import CannotCheck
 from checker.load import Traces, load
 from checker.manifest import Manifest
-from checker.operations import read_operations
 from checker.order import linear_extension
 from checker.replay import Replay, Replayed
-from checker.run_file import RunFile, contradictions, read_run_file
+from checker.run_file import RunFile, read_run_file
 from checker.split import by_key
 from checker.verdict import Refusal, Verdict
 
@@ -151,13 +150,12 @@ def _judge_history(run_dir: Path, manifest: Manifest, traces: Traces, run: RunFi
     if manifest.history is None:
         verdict.notes.append("the manifest names no check of clients' histories, so none was made")
         return
-    from checker import history
+    from checker.history.models import Recorded, judge
 
-    verdict.notes.append(REAL_TIME)
-    operations = read_operations(run_dir)
-    verdict.problems.extend(contradictions(run, traces, operations))
-    verdict.history.extend(history.check(run_dir, manifest.answers, operations))
-    verdict.notes.extend(history.unjudged(operations, manifest.answers))
+    judgement = judge(manifest.history, Recorded(run_dir, manifest, traces, run))
+    verdict.problems.extend(judgement.problems)
+    verdict.history.extend(judgement.faults)
+    verdict.notes.extend((REAL_TIME, *judgement.notes))
 
 
 def _take(verdict: Verdict, replay: Replay, replayed: Replayed) -> None:

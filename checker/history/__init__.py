@@ -1,4 +1,4 @@
-"""Judges clients' histories: is each path linearizable, as a register in which every write makes one generation?
+"""The history model `generations` (see models.py): is each path linearizable, if every write makes one generation?
 
 Answers carry generations, so this takes a sort and not a search. Let e(g) be the instant at which generation g took
 effect. An operation that was answered with g returned after e(g). An operation that was answered with less than g was

@@ -138,7 +138,7 @@ def _sentence(verdict: Verdict) -> str:
     if verdict.status == "accepted":
         return (
             f"Everything that the nodes recorded is a behaviour of {verdict.spec}, "
-            "and everything that clients were told is linearizable."
+            "and no check of the clients' histories found a fault."
         )
     if verdict.status == "unchecked":
         return "There is no verdict on this run."
