@@ -46,7 +46,7 @@ def on_prepare(register: Register, request: Prepare) -> Step:
     promised = Register(
         request.ballot, register.accepted, register.head, register.archived, register.is_settled, register.set_aside
     )
-    return Step(promised, True, promise)
+    return _taken(register, promised, promise)
 
 
 def on_accept(register: Register, request: Accept) -> Step:
@@ -68,7 +68,7 @@ def on_accept(register: Register, request: Accept) -> Step:
         was_accepted=known(register.accepted),
         was_generation=register.generation,
     )
-    return Step(accepted_register(register, request.ballot, head, request.next), True, accept)
+    return _taken(register, accepted_register(register, request.ballot, head, request.next), accept)
 
 
 def may_adopt(register: Register, accepted: Ballot) -> bool:
@@ -99,7 +99,7 @@ def on_adopt(register: Register, path: str, read: str, found: State) -> Step:
         was_generation=register.generation,
     )
     promised = max(register.promised, found.accepted)
-    return Step(Register(promised, found.accepted, head, register.archived, register.is_settled), True, adopt)
+    return _taken(register, Register(promised, found.accepted, head, register.archived, register.is_settled), adopt)
 
 
 def is_virgin(register: Register) -> bool:
@@ -135,7 +135,7 @@ def on_claim(
         was_generation=register.generation,
         **described(change, result),
     )
-    return Step(accepted_register(register, ballot, result.head, following), True, claim)
+    return _taken(register, accepted_register(register, ballot, result.head, following), claim)
 
 
 def accepted_register(register: Register, ballot: Ballot, head: Head | None, following: Ballot) -> Register:
@@ -152,6 +152,14 @@ def on_read(register: Register, request: Read) -> events.Report:
         was_accepted=known(register.accepted),
         was_generation=register.generation,
     )
+
+
+def _taken(before: Register, after: Register, event: events.TraceEvent) -> Step:
+    """A step that changes the register, checked before it can reach the disk."""
+    assert after.promised >= before.promised, "a promise is never taken back"
+    assert after.accepted <= after.promised, "accepting a ballot also promises it"
+    assert after.accepted == before.accepted or after.accepted >= before.promised, "nothing is accepted below a promise"
+    return Step(after, True, event)
 
 
 def _refuse(register: Register, step: str, ballot: Ballot, path: str, cause: str) -> Step:

@@ -82,6 +82,8 @@ def apply(change: Change, found: Head | None) -> Result:
     if not change.makes and _named(found, change.version) is None:
         return Result(found, "unchanged", None)
     head = _written(change, found)
+    assert head.generation == (found.generation if found else 0) + 1, "each change makes the next generation"
+    assert 0 < len(head.recent) <= RECENT_WRITES_MAX, "a head remembers its last writes, and no more"
     return Result(head, "applied", head.recent[-1])
 
 

@@ -52,6 +52,7 @@ def _replicas(slot: int, sites: Sequence[Site], factor: int) -> tuple[str, ...]:
     for site in ranked:
         if len(chosen) < factor and site not in chosen:
             chosen.append(site)
+    assert len(chosen) == min(factor, len(sites)), "a slot has as many replicas as it can"
     return tuple(site.node_id for site in chosen)
 
 

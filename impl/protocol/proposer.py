@@ -25,6 +25,7 @@ class Tally:
     """
 
     def __init__(self, group: ReplicaSet, ballot: Ballot, needed: int, step: Literal["prepare", "accept"]) -> None:
+        assert needed <= len(group.nodes), "a quorum is part of the replica set"
         self.ballot = ballot
         self.needed = needed
         self.taken: dict[str, State] = {}
@@ -107,6 +108,7 @@ def highest_accepted(states: Mapping[str, State]) -> State:
 
 def propose(change: Change, ballot: Ballot, following: Ballot, states: Mapping[str, State]) -> Proposal:
     """The proposal at `ballot`, from the states of a read quorum that promised it (spec: Propose)."""
+    assert states, "a proposal rests on promises"
     found = highest_accepted(states).head
     return Proposal(
         ballot=ballot,
@@ -127,6 +129,7 @@ def lease_after(proposal: Proposal, tally: Tally, group: ReplicaSet) -> Lease | 
     }
     if not proposal.next or len(promised) < group.read_quorum:
         return None
+    assert tally.ballot == proposal.ballot, "a lease comes from the replies to its own proposal"
     return Lease(proposal.next, promised)
 
 

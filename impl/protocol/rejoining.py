@@ -58,6 +58,7 @@ def on_rejoin(register: Register, path: str, ballot: Ballot, states: Mapping[str
     found = highest_accepted(states)
     holders = sum(state.accepted == found.accepted for state in states.values())
     accepted = found.accepted if not found.accepted or holders >= group.write_quorum else ballot
+    assert accepted <= ballot, "the others have promised our ballot, so they had accepted nothing above it"
     head = found.head if accepted else None
     generation = found.head.generation if found.head else 0
     rejoin = events.Rejoin(

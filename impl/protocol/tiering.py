@@ -91,6 +91,7 @@ def on_confirm(
     )
     set_aside = register.set_aside if generation < register.generation else None
     confirmed = msgspec.structs.replace(register, archived=generation, is_settled=is_settled, set_aside=set_aside)
+    assert confirmed.archived >= register.archived, "only a doubt lowers what is on record"
     return Step(confirmed, True, confirm)
 
 

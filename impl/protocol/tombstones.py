@@ -81,5 +81,6 @@ def on_collect(
         was_settled=register.is_settled,
         is_tiered=is_tiered,
     )
+    assert register.head is None or not register.head.versions, "no version is ever forgotten"
     left = Register(register.promised, NO_BALLOT, vacant(register.generation))
     return Step(left, True, collect, forgets=True)

@@ -159,6 +159,7 @@ def unbodied(row: Sequence[Any], *, with_older: bool = True) -> tuple[str, Regis
             decoded = None if head is None else decode(head)
             refused = None if set_aside is None else decode_set_aside(set_aside)
             register = Register(*ballots, decoded, archived, bool(is_settled), refused)
+            assert register.accepted <= register.promised, "accepting a ballot also promises it"
             kind = deletion_of(register)
             if deletion in (0, kind, AGREED.get(kind)):
                 return path.decode(), register

@@ -49,7 +49,8 @@ class _Loader(importlib.machinery.SourceFileLoader):
         return changed(super().get_source(fullname) or "", self._changes)
 
     def get_code(self, fullname: str) -> CodeType:
-        return compile(self.get_source(fullname), self.path, "exec", dont_inherit=True)
+        # without assertions: one that stopped the bug would hide whether the harness can catch it
+        return compile(self.get_source(fullname), self.path, "exec", dont_inherit=True, optimize=1)
 
 
 class _Finder(importlib.abc.MetaPathFinder):
