@@ -1,16 +1,16 @@
 """The manifest: all that the checker knows about a spec and the traces that it judges.
 
-A manifest is a TOML file beside the spec's modules; spec/README.md describes its contents. It names the trace module,
+A manifest is a TOML file beside the spec's modules; docs/manifests.md lists its keys. It names the trace module,
 the field to split a run by, how each field of each event becomes a TLA+ value, what may cause what, and how to corrupt
 a trace so that it must be refused. This module reads and validates it. Nothing else in the checker knows any protocol.
 """
 
 import dataclasses
 import tomllib
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Literal
+from typing import Any, Literal, get_args, get_origin
 
 import msgspec
 
@@ -250,17 +250,18 @@ def find() -> Path:
 
 
 def read(path: Path) -> Manifest:
-    """Read and validate a manifest. Raises CannotCheck, naming the key that is wrong."""
+    """Read and validate a manifest. Raises CannotCheck, with a line for each key that is wrong."""
     try:
-        file = msgspec.convert(tomllib.loads(path.read_text(encoding="utf-8")), _File)
+        tree = tomllib.loads(path.read_text(encoding="utf-8"))
     except OSError as error:
         raise CannotCheck(f"{path}: cannot be read ({error.strerror}); name a manifest with --manifest") from error
     except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
         raise CannotCheck(f"{path}: is not TOML: {error}") from error
-    except msgspec.ValidationError as error:
-        raise CannotCheck(f"{path}: {error}") from error
+    _raise_any(path, _type_faults(tree))
+    file = msgspec.convert(tree, _File)
+    faults: list[str] = []
     domains = {**BUILT_IN, **file.domain}
-    kinds = {name: _kind(path, name, kind, domains) for name, kind in file.event.items()}
+    kinds = {name: _kind(name, kind, faults) for name, kind in file.event.items()}
     manifest = Manifest(
         path=path,
         name=file.name,
@@ -282,8 +283,36 @@ def read(path: Path) -> Manifest:
         shapes=file.shape,
         enabled=file.enabled,
     )
-    _check(manifest)
+    _raise_any(path, (*faults, *_name_faults(manifest)))
     return manifest
+
+
+def json_schema() -> dict[str, Any]:
+    """The format of a manifest, for editors."""
+    return msgspec.json.schema(_File)
+
+
+def _raise_any(path: Path, faults: Iterable[str]) -> None:
+    if lines := [f"{path}: {fault}" for fault in faults]:
+        raise CannotCheck("\n".join(lines))
+
+
+def _type_faults(tree: Mapping[str, object]) -> Iterator[str]:
+    """msgspec stops at the first fault, so each key, and each entry of a table of tables, is converted by itself."""
+    fields = {field.name: field for field in msgspec.structs.fields(_File)}
+    yield from (f"missing required field `{key}`" for key, each in fields.items() if each.required and key not in tree)
+    for key, value in tree.items():
+        if key not in fields:
+            yield f"unknown field `{key}`; use {', '.join(fields)}"
+            continue
+        wanted, entries = fields[key].type, {key: value}
+        if get_origin(wanted) is dict and isinstance(value, dict):
+            wanted, entries = get_args(wanted)[1], {f"{key}.{name}": entry for name, entry in value.items()}
+        for place, entry in entries.items():
+            try:
+                msgspec.convert(entry, wanted)
+            except msgspec.ValidationError as error:
+                yield f"{place}: {error}"
 
 
 def _ignored(file: _File) -> frozenset[str]:
@@ -291,18 +320,12 @@ def _ignored(file: _File) -> frozenset[str]:
     return frozenset((*file.ignored, *(event for event in bounds if event is not None)))
 
 
-def _kind(path: Path, name: str, file: _KindFile, domains: Mapping[str, Domain]) -> Kind:
-    for field, domain in file.fields.items():
-        if domain not in domains:
-            raise CannotCheck(f"{path}: event.{name}.fields.{field}: there is no domain {domain!r}; declare it")
-    for field in file.branches:
-        if domains[file.fields.get(field, "int")].type not in ("enum", "bool"):
-            raise CannotCheck(f"{path}: event.{name}.branches: {field!r} is no enum or bool field of the event")
-    causes = _causes(path, name, file)
+def _kind(name: str, file: _KindFile, faults: list[str]) -> Kind:
+    causes = _causes(name, file, faults)
     return Kind(name, file.replay, file.fields, causes, file.branches, file.opens, file.everywhere, file.opens_as)
 
 
-def _causes(path: Path, name: str, file: _KindFile) -> Causes:
+def _causes(name: str, file: _KindFile, faults: list[str]) -> Causes:
     carries: dict[str, Mapping[str, str]] = {}
     by_kind: dict[str, Mapping[str, str | bool]] = {}
     parts: dict[str, frozenset[str]] = {}
@@ -329,75 +352,83 @@ def _causes(path: Path, name: str, file: _KindFile) -> Causes:
         elif isinstance(value, dict):
             carries[key] = {field: other for field, other in value.items() if isinstance(other, str)}
         else:
-            raise CannotCheck(
-                f"{path}: event.{name}.causes.{key} is {value!r}; give count, each, parts, when, own, once, by_kind or "
+            faults.append(
+                f"event.{name}.causes.{key} is {value!r}; give count, each, parts, when, own, once, by_kind or "
                 "a kind with its equal fields"
             )
     return Causes(carries, by_kind, count, each, once, parts, when, own)
 
 
-def _check(manifest: Manifest) -> None:
-    """Check what types cannot express: names that must exist elsewhere in the manifest."""
-    path = manifest.path
+def _name_faults(manifest: Manifest) -> Iterator[str]:
+    """What types cannot express: names that must exist elsewhere in the manifest."""
     if manifest.answers is not None:
         answered = {*manifest.answers.proposals, manifest.answers.acknowledgement, manifest.answers.read}
         if manifest.answers.scans is not None:
             answered |= {*manifest.answers.scans.steps, manifest.answers.scans.lose, manifest.answers.scans.back}
         if not answered <= manifest.kinds.keys():
             unknown = ", ".join(sorted(answered - manifest.kinds.keys()))
-            raise CannotCheck(f"{path}: answers: there is no event {unknown}")
+            yield f"answers: there is no event {unknown}"
     for kind in manifest.kinds.values():
-        if kind.causes.each is not None and manifest.domains[kind.fields.get(kind.causes.each, "int")].type != "set":
-            raise CannotCheck(
-                f"{path}: event.{kind.name}.causes.each: {kind.causes.each!r} is no set field of the event"
-            )
-        for cause, pairs in kind.causes.carries.items():
-            if cause not in manifest.kinds:
-                raise CannotCheck(f"{path}: event.{kind.name}.causes: there is no event {cause!r}")
-            for own, other in pairs.items():
-                if own not in {"node", *kind.fields} or other not in {"node", *manifest.kinds[cause].fields}:
-                    raise CannotCheck(
-                        f"{path}: event.{kind.name}.causes.{cause}: {own!r} must be a field of {kind.name} and "
-                        f"{other!r} one of {cause}"
-                    )
-        for own, values in kind.causes.by_kind.items():
-            if own not in kind.fields or not values.keys() <= kind.causes.carries.keys():
-                raise CannotCheck(
-                    f"{path}: event.{kind.name}.causes.by_kind: {own!r} must be a field of {kind.name}, with a value "
-                    f"for kinds that may be its cause: {', '.join(kind.causes.carries) or 'none'}"
-                )
-        named = kind.causes.own.union(*kind.causes.parts.values())
-        if not named <= kind.causes.carries.keys():
-            raise CannotCheck(
-                f"{path}: event.{kind.name}.causes: {', '.join(sorted(named - kind.causes.carries.keys()))} may be no "
-                "cause of it; name the kind with its equal fields"
-            )
-        for part, field in kind.causes.when.items():
-            if part not in kind.causes.parts or field not in kind.fields:
-                raise CannotCheck(
-                    f"{path}: event.{kind.name}.causes.when: {part!r} must be one of parts and {field!r} a field of "
-                    f"{kind.name}"
-                )
-        for opened in kind.opens:
-            if opened not in manifest.kinds or opened == kind.name:
-                raise CannotCheck(f"{path}: event.{kind.name}.opens: there is no other event {opened!r}")
-        if kind.opens_as is not None and not (kind.opens_as in manifest.kinds and manifest.kinds[kind.opens_as].opens):
-            raise CannotCheck(f"{path}: event.{kind.name}.opens_as: {kind.opens_as!r} is no event that opens others")
+        yield from _kind_faults(manifest, kind)
     for canary in manifest.canaries:
         if canary.event not in manifest.kinds or canary.field not in manifest.kinds[canary.event].fields:
-            raise CannotCheck(f"{path}: canary: there is no field {canary.field!r} of an event {canary.event!r}")
-        if manifest.domains[manifest.kinds[canary.event].fields[canary.field]].type in ("set", "list"):
-            raise CannotCheck(
-                f"{path}: canary: {canary.field!r} has several values at once; choose a field with a single value"
-            )
+            yield f"canary: there is no field {canary.field!r} of an event {canary.event!r}"
+        elif _type_of(manifest, manifest.kinds[canary.event], canary.field) in ("set", "list"):
+            yield (f"canary: {canary.field!r} has several values at once; choose a field with a single value")
     for name, param in manifest.params.items():
         if param.domain not in manifest.domains:
-            raise CannotCheck(f"{path}: param.{name}: there is no domain {param.domain!r}; declare it")
+            yield f"param.{name}: there is no domain {param.domain!r}; declare it"
     module = manifest.modules / f"{manifest.trace_module}.tla"
     for file in (module, manifest.trace_config):
         if not file.is_file():
-            raise CannotCheck(f"{path}: trace_module is {manifest.trace_module!r}, but there is no {file}")
+            yield f"trace_module is {manifest.trace_module!r}, but there is no {file}"
     for suffix in (".tla", ".cfg") if manifest.explore is not None else ():
         file = manifest.modules / f"{manifest.explore}{suffix}"
         if not file.is_file():
-            raise CannotCheck(f"{path}: explore is {manifest.explore!r}, but there is no {file}")
+            yield f"explore is {manifest.explore!r}, but there is no {file}"
+
+
+def _kind_faults(manifest: Manifest, kind: Kind) -> Iterator[str]:
+    for field, domain in kind.fields.items():
+        if domain not in manifest.domains:
+            yield f"event.{kind.name}.fields.{field}: there is no domain {domain!r}; declare it"
+    for field in kind.branches:
+        if _type_of(manifest, kind, field) not in ("enum", "bool"):
+            yield f"event.{kind.name}.branches: {field!r} is no enum or bool field of the event"
+    if kind.causes.each is not None and _type_of(manifest, kind, kind.causes.each) != "set":
+        yield (f"event.{kind.name}.causes.each: {kind.causes.each!r} is no set field of the event")
+    for cause, pairs in kind.causes.carries.items():
+        if cause not in manifest.kinds:
+            yield f"event.{kind.name}.causes: there is no event {cause!r}"
+            continue
+        for own, other in pairs.items():
+            if own not in {"node", *kind.fields} or other not in {"node", *manifest.kinds[cause].fields}:
+                yield (
+                    f"event.{kind.name}.causes.{cause}: {own!r} must be a field of {kind.name} and "
+                    f"{other!r} one of {cause}"
+                )
+    for own, values in kind.causes.by_kind.items():
+        if own not in kind.fields or not values.keys() <= kind.causes.carries.keys():
+            yield (
+                f"event.{kind.name}.causes.by_kind: {own!r} must be a field of {kind.name}, with a value "
+                f"for kinds that may be its cause: {', '.join(kind.causes.carries) or 'none'}"
+            )
+    named = kind.causes.own.union(*kind.causes.parts.values())
+    if not named <= kind.causes.carries.keys():
+        yield (
+            f"event.{kind.name}.causes: {', '.join(sorted(named - kind.causes.carries.keys()))} may be no "
+            "cause of it; name the kind with its equal fields"
+        )
+    for part, field in kind.causes.when.items():
+        if part not in kind.causes.parts or field not in kind.fields:
+            yield (f"event.{kind.name}.causes.when: {part!r} must be one of parts and {field!r} a field of {kind.name}")
+    for opened in kind.opens:
+        if opened not in manifest.kinds or opened == kind.name:
+            yield f"event.{kind.name}.opens: there is no other event {opened!r}"
+    if kind.opens_as is not None and not (kind.opens_as in manifest.kinds and manifest.kinds[kind.opens_as].opens):
+        yield f"event.{kind.name}.opens_as: {kind.opens_as!r} is no event that opens others"
+
+
+def _type_of(manifest: Manifest, kind: Kind, field: str) -> DomainType | None:
+    domain = manifest.domains.get(kind.fields.get(field, ""))
+    return domain.type if domain else None

@@ -9,7 +9,7 @@ import pytest
 
 from checker import manifest as manifests
 from checker.errors import CannotCheck
-from checker.tests.conftest import TOY
+from checker.tests.conftest import TOY, LockRun
 
 SPECS = Path(__file__).parents[2] / "spec"
 
@@ -19,7 +19,7 @@ SPECS = Path(__file__).parents[2] / "spec"
     [
         ('name = "lock"', "", "missing required field `name`"),
         ('trace_module = "LockTrace"', 'trace_module = "Lack"', "there is no"),
-        ('type = "rank"', 'type = "rang"', "$.domain"),
+        ('type = "rank"', 'type = "rang"', "domain.fence: Invalid enum value 'rang'"),
         ('fence = "fence", by', 'fence = "fance", by', "event.Make.fields.fence: there is no domain 'fance'"),
         ('branches = ["held"]', 'branches = ["fence"]', "event.Look.branches: 'fence' is no enum or bool"),
         ('Look = ["fence"]', 'Look = ["mode"]', "event.Give.causes.Look: 'mode' must be a field of Give"),
@@ -53,6 +53,22 @@ def test_a_fault_in_a_manifest_is_reported(tmp_path: Path, find: str, replace: s
     with pytest.raises(CannotCheck) as error:
         manifests.read(path)
     assert str(path) in str(error.value) and expected in str(error.value)
+
+
+@pytest.mark.parametrize(
+    "mistakes",
+    [
+        {'"rank"': '"rang"', '"enum"': '"enom"', "stop =": "stap ="},
+        {'by = "node"': 'by = "knot"', "Look = [": "Lock = [", 'field = "was_fence"': 'field = "is_fence"'},
+    ],
+    ids=["types", "names"],
+)
+def test_all_faults_are_reported_at_once(lock: LockRun, mistakes: dict[str, str]) -> None:
+    for right, wrong in mistakes.items():
+        lock.manifest.write_text(lock.manifest.read_text().replace(right, wrong))
+    with pytest.raises(CannotCheck) as error:
+        manifests.read(lock.manifest)
+    assert len(str(error.value).splitlines()) == len(mistakes)
 
 
 def test_a_missing_manifest_is_reported() -> None:
