@@ -10,12 +10,14 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
+import jsonschema
 import pytest
 import typer
 
 import checker.cli
 import impl.volumes.command
 import tracegen.cli
+from ci.reference import configuration
 from impl.config.file import settings_of
 from impl.config.yaml_reader import read_yaml
 from impl.server import command_line
@@ -116,6 +118,7 @@ TLS = {"certificate_file": "node.pem", "key_file": "node.key"}
 @pytest.mark.parametrize("document", DOCUMENTS, ids=lambda file: str(file.relative_to(ROOT)))
 def test_a_configuration_in_a_document_can_be_read(document: Path) -> None:
     text = document.read_text(encoding="utf-8")
+    schema = jsonschema.Draft202012Validator(configuration.json_schema())
     environment = dict.fromkeys(re.findall(r"\$\{(\w+)\}", text), "eight-letters-at-least") | {"SECRET": "a-secret"}
     for language, block in BLOCK.findall(text):
         tree = read_yaml(block) if language == "yaml" else {}
@@ -123,6 +126,7 @@ def test_a_configuration_in_a_document_can_be_read(document: Path) -> None:
         rest = {} if "initial_cluster" in tree else {"initial_cluster": {"nodes": [NODE]}, "tls": TLS}
         if "keys" not in tree:  # the file of access keys
             settings_of({"auth": {"cluster_secret": "${SECRET}"}} | rest | tree, environment, document.name)
+            schema.validate(tree)
 
 
 def of_readme() -> Iterator[Any]:

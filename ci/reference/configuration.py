@@ -1,8 +1,8 @@
-"""docs/configuration.md: all that a configuration can say, from the code that reads it."""
+"""docs/configuration.md and the configuration's JSON schema: every key, from the code that reads it."""
 
 import re
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
@@ -17,26 +17,26 @@ MEANINGS: Final = {
         "nodes[].rack": "its failure domain: replicas are spread over racks",
         "nodes[].disks[].path": "a directory for data; which disks a node has is fixed at its first start",
         "nodes[].disks[].weight": "the disk's share of the node's data, relative to the others",
-        "nodes[].tls_bind_addr": "where it serves clients by TLS, too; needs `tls`",
-        "nodes[].peer_bind_addr": "a port for other nodes and operators only; `bind_addr` is for clients then",
+        "nodes[].tls_bind_addr": "where it also serves clients over TLS; needs `tls`",
+        "nodes[].peer_bind_addr": "a port for other nodes and operators only; `bind_addr` then serves only clients",
         "nodes[].peer_advertise_addr": "where others reach that port, if it is not at `peer_bind_addr`",
         "replication.factor": "replicas of each object; at most the number of nodes",
         "replication.min_write_replicas": "replicas that have a write on disk once it is acknowledged; a majority",
-        "replication.total_slots": "into how many parts the paths are divided among nodes; fixed at the first start",
+        "replication.total_slots": "the number of slots that paths are hashed into; fixed at the first start",
     },
-    "auth": {"cluster_secret": "what nodes prove to each other; the same for all, 8 characters or more"},
+    "auth": {"cluster_secret": "authenticates nodes to each other; the same for all, 8 characters or more"},
     "s3": {
         "enabled": "serve the S3 API",
         "credentials_file": "the access keys ([`access.md`](access.md)); without it, all requests are denied",
         "region": "the region that clients sign for",
-        "domains": "host names below which buckets are host names, too: `BUCKET.DOMAIN`",
-        "anonymous": "everybody may do everything by S3: for tests and trusted networks",
+        "domains": "domains for virtual-hosted buckets: `BUCKET.DOMAIN`",
+        "anonymous": "anyone may do anything through S3: for tests and trusted networks",
         "simple_keys": "allow key and secret in the headers `x-access-key` and `x-secret-key`",
-        "signature_v2": "allow AWS Signature Version 2, which boto3 presigns URLs and forms with unless told otherwise",
-        "part_bytes_min": "the least size of each part of a multipart upload but the last; AWS has 5 MiB",
+        "signature_v2": "allow AWS Signature Version 2, which boto3 presigns URLs and forms with by default",
+        "part_bytes_min": "the minimum size of each part of a multipart upload but the last; AWS has 5 MiB",
     },
-    "native": {"anonymous": "everybody may do everything by the native API"},
-    "monitoring": {"anonymous": "what needs no credentials, of `healthz` and `metrics`"},
+    "native": {"anonymous": "anyone may do anything through the native API"},
+    "monitoring": {"anonymous": "which of `healthz` and `metrics` need no credentials"},
     "tls": {
         "certificate_file": "PEM: the certificate for clients, then those that lead to a root",
         "key_file": "PEM: its private key (chmod 600)",
@@ -47,35 +47,35 @@ MEANINGS: Final = {
         "ca_file": "PEM: the authority that signs the certificates of all nodes",
     },
     "archive": {
-        "archive_type": "what is behind the cluster ([`archive.md`](archive.md))",
+        "archive_type": "the kind of archive ([`archive.md`](archive.md))",
         "mode": "when a write is answered: once the archive has it, or before; `none`: it is not archived",
-        "rules[].prefix": "paths that begin so, with their bucket, have a mode of their own; the longest counts",
+        "rules[].prefix": "paths with this prefix, bucket included, have their own mode; the longest match wins",
         "rules[].mode": "their mode",
-        "key_prefix": "what keys in the archive begin with, before the bucket's name",
+        "key_prefix": "the prefix of keys in the archive, before the bucket's name",
         "s3.bucket": "the bucket of the archive; required with `archive_type: s3`",
         "s3.region": "its region",
         "s3.endpoint": "the URL of a store that is not AWS",
         "s3.allow_http": "allow an endpoint without TLS",
-        "s3.key_prefix": "the same as `archive.key_prefix`, which counts if both are there",
-        "s3.credentials.access_key_id": "without keys, those of the environment count, as for any AWS client",
+        "s3.key_prefix": "the same as `archive.key_prefix`, which wins if both are set",
+        "s3.credentials.access_key_id": "without keys, the environment's are used, as for any AWS client",
         "s3.credentials.secret_access_key": "best as `${NAME}`, from the environment",
-        "directory.path": "a folder that exists; required with `archive_type: directory`",
+        "directory.path": "an existing directory; required with `archive_type: directory`",
         "lag_bytes_max": "bytes that may wait for the archive on a node; beyond, writes get 503 SlowDown",
         "lag_s_max": "seconds that a write may wait for the archive; beyond, the same",
         "evict_above_bytes": "when a node holds more, bodies that the archive has leave the disk; 0: never",
         "request_life_s": "seconds after which a request to the archive can have no effect any more",
         "ships_at_once": "objects that a node ships at a time",
-        "refused_again_s": "seconds until an object is tried again that the archive refused",
+        "refused_again_s": "seconds until an object that the archive refused is retried",
     },
     "init_scan": {
-        "enabled": "a new cluster takes over what its archive holds",
+        "enabled": "a new cluster imports what its archive holds",
         "page_size": "objects that it lists at a time",
     },
     "registry": {
-        "backend": "who keeps what the cluster agreed on at its first start; `embedded`: each node's own disk",
-        "namespace": "tells clusters apart that share a registry",
-        "timeout_s": "seconds that a question to the registry may take",
-        "redis.url": "`redis://` or, by TLS, `rediss://`, with the number of the database",
+        "backend": "where the cluster's initial configuration is kept; `embedded`: each node's own disk",
+        "namespace": "separates clusters that share a registry",
+        "timeout_s": "seconds that a request to the registry may take",
+        "redis.url": "`redis://` or, for TLS, `rediss://`, with the number of the database",
         "redis.username": "the user, if it asks for one",
         "redis.password": "the password, best as `${NAME}`",
         "redis.ca_file": "PEM: the authority that signs its certificate",
@@ -88,40 +88,40 @@ MEANINGS: Final = {
         "header_bytes_max": "bytes of a request's headers",
         "request_line_bytes_max": "bytes of a request's first line",
         "object_bytes_max": "bytes of an object",
-        "connections_max": "connections at once; beyond, the one that is idle for longest ends",
+        "connections_max": "connections at once; beyond, the longest idle one is closed",
         "connections_per_address_max": "the same from one address; raise it behind a proxy",
         "requests_max": "requests at once; beyond, the address with most of them loses the slowest",
-        "idle_s": "seconds after which a connection without requests ends",
+        "idle_s": "seconds after which an idle connection is closed",
         "header_s": "seconds that the headers of a request may take, and a TLS handshake",
         "body_stall_s": "seconds in which a client that uploads must send `slow_bytes_min`",
         "write_stall_s": "seconds in which a client that downloads must read `slow_bytes_min`",
-        "slow_bytes_min": "bytes that are enough not to be cut off as too slow",
+        "slow_bytes_min": "bytes that a client must transfer in that time, or be disconnected",
         "lame_duck_s": "seconds that a node still serves after SIGTERM while its health check answers 503",
         "drain_s": "seconds that it then waits for requests to finish",
         "request_s": "seconds that a request may wait for its quorum, or for memory",
-        "cache_bytes": "memory for what is known of objects",
+        "cache_bytes": "memory for cached heads",
         "unread_bytes_max": "memory for bodies that have arrived and wait",
         "uploads_bytes_max": "memory for uploads under way",
         "downloads_bytes_max": "memory for downloads under way",
     },
     "healing": {
-        "enabled": "look for what other replicas have and this node has not",
+        "enabled": "fetch from other replicas what this node has missed",
         "every_s": "seconds between two comparisons with the others",
         "parts_every_s": "seconds between two searches for bodies that are missing, damaged or not needed",
-        "parts_grace_s": "seconds that a body is kept that no object names; no upload may take longer",
+        "parts_grace_s": "seconds that an unreferenced body is kept; no upload may take longer",
         "scrub_bytes_per_s": "how fast bodies are read and checked",
-        "scrub_row_bytes_per_s": "how fast rows of the database are",
+        "scrub_row_bytes_per_s": "how fast database rows are read and checked",
         "tombstone_grace_s": "seconds that a deletion is remembered at least",
         "tombstones_every_s": "seconds between two searches for deletions that can be forgotten",
     },
     "logging": {
         "format": "aligned text for people, or a JSON object a line",
-        "level": "what is less important is not logged",
+        "level": "the lowest level that is logged",
         "access_every": "log every n-th request; 0: only those that fail",
     },
     "trace": {
         "enabled": "write a trace that `checker` can judge",
-        "directory": "where to; required with `enabled`",
+        "directory": "where traces are written; required with `enabled`",
     },
     "routes": {"NODE": "where this node dials another one, instead of its `advertise_addr`"},
 }
@@ -136,7 +136,7 @@ DEFAULTS: Final = {
     "monitoring.anonymous": "`[healthz]`",
     "registry.etcd.endpoints": "`[http://127.0.0.1:2379]`",
 }
-"""Those that depend on something else, or are not where the key is read."""
+"""Defaults that depend on other keys, or that are not set where the key is read."""
 _TLS: Final = {"certificate_file": "/c", "key_file": "/k", "ca_file": "/a"}
 _EXAMPLE: Final = {
     "initial_cluster": {
@@ -149,27 +149,32 @@ _EXAMPLE: Final = {
     "tls": _TLS,
     "peer_tls": _TLS,
 }
-"""Has all sections that are read only where they are."""
+"""Includes the sections whose keys are read only if the section is present."""
 _BEGIN: Final = """\
-# What a configuration can say
+# Configuration
 
 <!-- written by `make reference` -->
 
-A configuration is a YAML file, for its owner's eyes only (`chmod 600`) if a secret is in it. `${NAME}` in a text is
+A configuration is a YAML file; if it contains a secret, it must be private (`chmod 600`). `${NAME}` in a text is
 taken from the environment. Relative paths begin at the file's own directory. All nodes of a cluster can be given the
-same file. An unknown key is refused. `SIGHUP` has a node read the file again ([`restarts.md`](restarts.md)).
+same file. An unknown key is refused. `SIGHUP` reloads the file ([`restarts.md`](restarts.md)).
+
+For completion and checks in your editor, point it to the [JSON schema](configuration.schema.json), for example with the
+first line `# yaml-language-server: $schema=docs/configuration.schema.json`. The schema knows keys, types and ranges;
+required keys, and rules that involve several, are checked when a node starts.
 """
 
 
 class Field(msgspec.Struct, frozen=True):
-    """A key as it is asked for: what its value is, and what counts without it."""
+    """A key as the server reads it: its type and range in words, its default, and the JSON schema of its value."""
 
     kind: str
     default: str
+    schema: dict[str, object]
 
 
 class Notes(Faults):
-    """Also what was asked for, by the whole key, with `[]` for each place in a list."""
+    """Also records the keys that were read, by their full names, with `[]` for each place in a list."""
 
     def __init__(self) -> None:
         super().__init__("example")
@@ -177,41 +182,44 @@ class Notes(Faults):
 
 
 class Noting(Section):
-    """A section that notes what it is asked for."""
+    """A section that records which keys are read, and how."""
 
     def text(self, key: str, default: str | None = None) -> str:
-        self._note(key, "text", default)
+        self._note(key, "text", default, type=["string", "integer"])
         return super().text(key, default)
 
     def path(self, key: str, default: str | None = None) -> Path | None:
-        self._note(key, "path", default)
+        self._note(key, "path", default, type="string")
         return super().path(key, default)
 
     def integer(self, key: str, default: int, low: int, high: int) -> int:
-        self._note(key, "whole number", default)
+        self._note(key, f"integer, {low} to {_short(high)}", default, type="integer", minimum=low, maximum=high)
         return super().integer(key, default, low, high)
 
     def number(self, key: str, default: float, above: float, or_zero: bool = False) -> float:
-        self._note(key, "number", default)
+        if or_zero:
+            self._note(key, "number, 0 or more", default, type="number", minimum=0)
+        else:
+            self._note(key, f"number above {above:g}", default, type="number", exclusiveMinimum=above)
         return super().number(key, default, above, or_zero)
 
     def boolean(self, key: str, default: bool) -> bool:
-        self._note(key, "true or false", default)
+        self._note(key, "true or false", default, type="boolean")
         return super().boolean(key, default)
 
     def choice(self, key: str, allowed: tuple[str, ...], default: str, not_yet: tuple[str, ...] = ()) -> str:
-        self._note(key, " or ".join(f"`{word}`" for word in allowed), default)
+        self._note(key, " or ".join(f"`{word}`" for word in allowed), default, enum=list(allowed))
         return super().choice(key, allowed, default, not_yet)
 
     def choices(self, key: str, allowed: tuple[str, ...]) -> tuple[str, ...]:
-        self._note(key, "list of names", "")
+        self._note(key, "list of names", "", type="array", items={"enum": list(allowed)})
         return super().choices(key, allowed)
 
     def texts(self, key: str) -> tuple[str, ...]:
-        self._note(key, "list of texts", "")
+        self._note(key, "list of texts", "", type="array", items={"type": "string"})
         return super().texts(key)
 
-    def _note(self, key: str, kind: str, default: object) -> None:
+    def _note(self, key: str, kind: str, default: object, **schema: object) -> None:
         assert isinstance(self._faults, Notes)
         name = re.sub(r"^routes\..*", "routes.NODE", re.sub(r"\[\d+\]", "[]", self._name(key)))
         if default is None:
@@ -220,7 +228,12 @@ class Noting(Section):
             shown = f"`{str(default).lower()}`"
         else:
             shown = f"`{default:g}`" if isinstance(default, float) else f"`{default}`" if default != "" else ""
-        self._faults.fields.setdefault(name, Field(kind, shown))
+        self._faults.fields.setdefault(name, Field(kind, shown, schema))
+
+
+def _short(number: int) -> str:
+    """A large power of two as such, and any other number in digits."""
+    return f"2^{number.bit_length() - 1}" if number > 2**16 and number.bit_count() == 1 else str(number)
 
 
 def fields() -> dict[str, Field]:
@@ -244,3 +257,25 @@ def document() -> str:
             lines.append(f"| `{key or section}` | {known[name].kind} | {default} | {meaning} |")
         lines.append("")
     return "\n".join(lines)
+
+
+def json_schema() -> dict[str, Any]:
+    """The keys with their types, ranges and meanings, for editors."""
+    root = _mapping()
+    for name, field in fields().items():
+        *sections, key = name.split(".")
+        parent = root
+        for section in sections:
+            empty = {"type": "array", "items": _mapping()} if section.endswith("[]") else _mapping()
+            child = parent["properties"].setdefault(section.removesuffix("[]"), empty)
+            parent = child.get("items", child)
+        described = {"description": MEANINGS[sections[0]][name.partition(".")[2]], **field.schema}
+        if key == "NODE":
+            parent["additionalProperties"] = described
+        else:
+            parent["properties"][key] = described
+    return root
+
+
+def _mapping() -> dict[str, Any]:
+    return {"type": "object", "additionalProperties": False, "properties": {}}

@@ -1,5 +1,8 @@
 """Generated reference files are what the code says now."""
 
+import tomllib
+
+import jsonschema
 import pytest
 import typer
 
@@ -7,8 +10,11 @@ import checker.cli
 import checker.exit_codes
 import tracegen.cli
 import tracegen.exit_codes
+from checker import manifest
 from checker.exit_codes import ExitCodes
-from ci.reference import GENERATED, ROOT
+from ci.reference import GENERATED, ROOT, configuration
+from tracegen.backend.node_config import Site, node_config
+from tracegen.scenario import ClusterShape
 
 
 @pytest.mark.parametrize("name", GENERATED)
@@ -25,3 +31,31 @@ def test_every_command_has_a_row_of_exit_codes_and_shows_it(app: typer.Typer, co
     assert {name: command.epilog for name, command in commands.items()} == {
         name: str(row) for name, row in codes.items()
     }
+
+
+def test_the_schema_accepts_a_configuration_that_the_harness_runs() -> None:
+    sites = [Site(f"n{number}", "host", number, ["/disk"], "/traces") for number in range(1, 6)]
+    tree = node_config(sites[0], sites, ClusterShape(5, 5, 3), "a-secret", routes={"n2": "proxy:1"})
+    jsonschema.validate(tree, configuration.json_schema())
+
+
+@pytest.mark.parametrize(
+    "tree",
+    [
+        {"limit": {}},
+        {"limits": {"requests_max": 0}},
+        {"archive": {"mode": "writeback"}},
+        {"initial_cluster": {"nodes": [{"disks": [{"weight": 0}]}]}},
+    ],
+    ids=str,
+)
+def test_the_schema_finds_a_mistake_in_a_configuration(tree: dict[str, object]) -> None:
+    with pytest.raises(jsonschema.ValidationError):
+        jsonschema.validate(tree, configuration.json_schema())
+
+
+@pytest.mark.parametrize("name", ["spec/register.toml", "checker/tests/toy/lock.toml"])
+def test_the_schema_accepts_a_manifest_but_no_unknown_key(name: str) -> None:
+    tree = tomllib.loads((ROOT / name).read_text(encoding="utf-8"))
+    validator = jsonschema.Draft202012Validator(manifest.json_schema())
+    assert validator.is_valid(tree) and not validator.is_valid(tree | {"histroy": "register"})
