@@ -12,7 +12,7 @@ TIERS := $(BIN)/python -m ci.tiers --jobs $(JOBS) $(if $(REPORTS),--reports $(RE
 
 .PHONY: help setup demo test test-deep lint fuzz model mutants sim honest hunt weaken clients engines bench containers image docs reference lock clean
 
-help:  ## say what there is to type
+help:  ## list these targets
 	@grep -E '^[a-z-]+:.*##' Makefile | sed -E 's/:.*## /\t/' | expand -t 12
 
 # One stamp, so that a second `make` costs nothing: made anew when the lock or the project's metadata change.
@@ -36,8 +36,8 @@ lint: .venv/.ready
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 
-fuzz: .venv/.ready  ## feed each parser of strangers' bytes a million inputs, guided by coverage where atheris has a wheel
-	$(BIN)/pip install --quiet --only-binary :all: "atheris>=3" || echo "atheris cannot be installed here: by chance, then"
+fuzz: .venv/.ready  ## feed each parser of untrusted input a million inputs, guided by coverage where atheris has a wheel
+	$(BIN)/pip install --quiet --only-binary :all: "atheris>=3" || echo "atheris cannot be installed here; using random inputs"
 	nice -n 15 $(BIN)/python -m ci.fuzz
 
 model: .venv/.ready  ## check every bounded model and refute every broken twin (minutes)

@@ -35,10 +35,10 @@ def conditions_command(
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object and nothing else.")] = False,
     tlc_jar: Annotated[Path | None, typer.Option("--tlc-jar", help="The tla2tools.jar to use.")] = None,
 ) -> None:
-    """Say which parts of the spec's conditions the traces of runs have put to the test.
+    """Show which parts of the spec's conditions these runs have exercised.
 
-    That a run is accepted says nothing of b in `a => b`, if a never held in it.
-    For each such part: in how many of the runs TLC came to evaluate it.
+    An accepted run says nothing about b in `a => b`, if a never held in it.
+    For each such part: in how many of the runs TLC evaluated it.
     For each scenario: its seeds, and how many parts its runs evaluated.
 
     \b

@@ -18,19 +18,19 @@ from checker.terminal import Terminal, echo, echo_json
 def explore_command(
     run: Annotated[Path, typer.Argument(help="The run directory: traces/*.ndjson.")],
     manifest: Annotated[
-        Path | None, typer.Option("--manifest", help="What to explore by.", show_default="the one in spec/")
+        Path | None, typer.Option("--manifest", help="The spec's manifest.", show_default="the one in spec/")
     ] = None,
-    states: Annotated[int, typer.Option(min=1, help="About so many distinct states in all.")] = 100_000,
-    ends: Annotated[int, typer.Option(min=1, help="From so many end states at most, drawn at random.")] = 20,
-    seed: Annotated[int, typer.Option(help="What to draw the end states from.")] = 0,
+    states: Annotated[int, typer.Option(min=1, help="Roughly how many distinct states in all.")] = 100_000,
+    ends: Annotated[int, typer.Option(min=1, help="The most end states to start from, drawn at random.")] = 20,
+    seed: Annotated[int, typer.Option(help="The seed for drawing end states.")] = 0,
     workers: Annotated[int | None, typer.Option(min=1, help="TLC's workers.", show_default="one a core")] = None,
-    timeout_s: Annotated[float, typer.Option("--timeout", min=1, help="Seconds for each TLC, at most.")] = 900.0,
+    timeout_s: Annotated[float, typer.Option("--timeout", min=1, help="Time limit for each TLC, in seconds.")] = 900.0,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object and nothing else.")] = False,
     tlc_jar: Annotated[Path | None, typer.Option("--tlc-jar", help="The tla2tools.jar to use.")] = None,
 ) -> None:
     """Let TLC go on from where a run's traces ended: what could have happened next, and would it have been right?
 
-    Fewer end states are each searched deeper. Example: checker explore runs/latest --ends 1 --states 500000
+    With fewer end states, each is searched more deeply. Example: checker explore runs/latest --ends 1 --states 500000
     """
     console = Terminal(stderr=as_json)
     try:

@@ -12,7 +12,7 @@ from rich.console import Console
 from checker import tlc
 from checker.errors import CannotCheck
 from checker.model import Model, ModelResult, Report, Suite, Twin, TwinResult, check, read_suite
-from checker.results import Keeper
+from checker.results import LogWriter
 from checker.terminal import Terminal, echo, echo_json
 
 SPECS = Path(__file__).resolve().parents[1] / "spec"
@@ -27,7 +27,7 @@ def model_command(
         list[str] | None, typer.Option("--only", help="Check only the model or twin of this name (repeatable).")
     ] = None,
     workers: Annotated[int | None, typer.Option(min=1, help="TLC's workers.", show_default="one a core")] = None,
-    timeout_s: Annotated[float, typer.Option("--timeout", min=1, help="Seconds for each, at most.")] = 900.0,
+    timeout_s: Annotated[float, typer.Option("--timeout", min=1, help="Time limit for each, in seconds.")] = 900.0,
     keep_logs: Annotated[
         bool, typer.Option("--keep-logs", help="Keep TLC's logs beside the spec, and write RESULTS.md from them.")
     ] = False,
@@ -52,7 +52,7 @@ def model_command(
             timeout_s=timeout_s,
         )
         names = [*(f"model {model.name}" for model in models), *(f"twin {twin.name}" for twin in twins)]
-        report = _show(console, names, run, Keeper(specs, spec, suite).keep if keep_logs else None)
+        report = _show(console, names, run, LogWriter(specs, spec, suite).keep if keep_logs else None)
     except CannotCheck as error:
         echo(f"could not check: {error}", err=True)
         raise typer.Exit(2) from None

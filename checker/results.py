@@ -66,7 +66,7 @@ class Log(msgspec.Struct, frozen=True):
 # -- keeping ----------------------------------------------------------------------------------------------------------
 
 
-class Keeper:
+class LogWriter:
     """Keeps the logs of one spec's suite, and the page. Logs of models and twins that are gone are deleted."""
 
     def __init__(self, specs: Path, spec: str, suite: Suite) -> None:

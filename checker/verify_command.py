@@ -21,7 +21,7 @@ LISTED_MAX = 50  # refusals and faults listed in the summary; verdict.json has a
 def verify_command(
     run: Annotated[Path, typer.Argument(help="The run directory: traces/*.ndjson, run.json, history.ndjson.")],
     manifest: Annotated[
-        Path | None, typer.Option("--manifest", help="What to judge by.", show_default="the one in spec/")
+        Path | None, typer.Option("--manifest", help="The spec's manifest.", show_default="the one in spec/")
     ] = None,
     out: Annotated[
         Path | None, typer.Option("--out", help="Where verdict.json and the report go.", show_default="the run's")
@@ -39,14 +39,14 @@ def verify_command(
             metavar="ADDRESS", help="Have TLC run on the Dask cluster of this scheduler: tcp://10.0.0.5:8786."
         ),
     ] = None,
-    timeout_s: Annotated[float, typer.Option("--timeout", min=1, help="Seconds for each TLC, at most.")] = 900.0,
+    timeout_s: Annotated[float, typer.Option("--timeout", min=1, help="Time limit for each TLC, in seconds.")] = 900.0,
 ) -> None:
-    """Judge a run: is what really happened a behaviour of the spec, and were clients told the truth?
+    """Judge a run: is what really happened a behaviour of the spec, and were the answers to clients correct?
 
     With --cluster, the partitions of a big trace go to a Dask cluster: `dask
     scheduler`, and `dask worker ADDRESS` on each machine, all with this same
     Amberio and `distributed` installed. Each thread of a worker runs one JVM, of
-    a gigabyte or more. What a worker had that dies, another does again; the
+    a gigabyte or more. If a worker dies, another one repeats its work; the
     verdict is the same.
 
     \b

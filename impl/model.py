@@ -330,7 +330,7 @@ class PathError(ValueError):
 
 
 def normalise_path(raw: str) -> str:
-    """The one spelling of a path under the native API (native-api.md): NFC, no leading or repeated `/`.
+    """The one spelling of a path under the native API (docs/native-api.md): NFC, no leading or repeated `/`.
 
     Raises PathError for an empty or over-long path, a `.` or `..` segment, NUL or another control character, and
     text that is not encodable as UTF-8.
@@ -353,7 +353,7 @@ def normalise_path(raw: str) -> str:
 
 
 def slot_of(path: str, total_slots: int = TOTAL_SLOTS) -> int:
-    """The slot of a path: xxh3_64 of its UTF-8 bytes, modulo the number of slots (design.md)."""
+    """The slot of a path: xxh3_64 of its UTF-8 bytes, modulo the number of slots."""
     return xxhash.xxh3_64_intdigest(path.encode()) % total_slots
 
 

@@ -1,4 +1,4 @@
-"""Imports follow the layers in design.md, so that a newcomer can trust the layout of the folders."""
+"""Imports follow the layers in docs/architecture.md, so that a newcomer can trust the layout of the folders."""
 
 import ast
 from pathlib import Path
@@ -86,7 +86,7 @@ def test_access_control_knows_no_api_and_the_apis_do_not_know_each_other() -> No
     assert offenders([ROOT / "impl/api/native.py", ROOT / "impl/api/archive.py"], ("impl.api.s3",)) == []
 
 
-def test_s3_has_floors() -> None:
+def test_s3_has_layers() -> None:
     """From the bottom: the wire format, operations on buckets, those on objects, and the table of all operations."""
     s3 = "impl.api.s3"
     above = [f"{s3}.{path.stem}" for path in (ROOT / "impl/api/s3").iterdir() if path.stem not in ("wire", "__init__")]
@@ -96,9 +96,9 @@ def test_s3_has_floors() -> None:
     assert offenders(sources("impl/api/s3/object"), table) == []
 
 
-def test_the_server_is_above_all_rooms() -> None:
-    rooms = [path.name for path in (ROOT / "impl").iterdir() if path.is_dir() and path.name not in ("server", "tests")]
-    assert [offender for room in rooms for offender in offenders(sources(f"impl/{room}"), ("impl.server",))] == []
+def test_the_server_is_above_all_other_packages() -> None:
+    others = [path.name for path in (ROOT / "impl").iterdir() if path.is_dir() and path.name not in ("server", "tests")]
+    assert [offender for name in others for offender in offenders(sources(f"impl/{name}"), ("impl.server",))] == []
 
 
 def test_every_metric_is_a_row_of_the_table() -> None:

@@ -81,7 +81,7 @@ def _as_json(line: str) -> str:
 
 def behaviours_command(
     count: Annotated[int, typer.Option(min=1, max=1_000_000, help="How many behaviours.")] = 1000,
-    seed: Annotated[int, typer.Option(min=0, help="Where TLC begins to draw.")] = 1,
+    seed: Annotated[int, typer.Option(min=0, help="TLC's random seed.")] = 1,
     mutant: Broken = None,
     tlc_jar: Annotated[Path | None, typer.Option("--tlc-jar", help="Use this TLC.", show_default="embedded")] = None,
 ) -> None:

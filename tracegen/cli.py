@@ -59,7 +59,7 @@ Runs = Annotated[Path, typer.Option("--runs", help="Where run directories are ma
 
 @app.command(epilog=str(EXIT_CODES["run"]))
 def run(
-    scenario: Annotated[str, typer.Argument(help="A scenario's name (see `tracegen list`), or a file of one.")],
+    scenario: Annotated[str, typer.Argument(help="A scenario's name (see `tracegen list`), or its file.")],
     backend: Backend = "process",
     seed: Seed = None,
     out: Annotated[Path | None, typer.Option(help="The run directory.", show_default="runs/SCENARIO-SEED")] = None,
@@ -101,10 +101,10 @@ def list_scenarios() -> None:
 
 @app.command(epilog=str(EXIT_CODES["describe"]))
 def describe(
-    name: Annotated[str, typer.Argument(help="A scenario's name, or a file of one.")],
+    name: Annotated[str, typer.Argument(help="A scenario's name, or its file.")],
     seed: Seed = None,
 ) -> None:
-    """Say what a scenario does, and what a seed makes of its faults.
+    """Show what a scenario does, and its faults for a given seed.
 
     Example: tracegen describe kill-one --seed 7
     """
@@ -150,21 +150,21 @@ def mutants(
     only: Annotated[list[str] | None, typer.Option("--only", help="Only this mutant (repeatable).")] = None,
     patch: Annotated[
         list[Path] | None,
-        typer.Option("--patch", help="Only this file of a mutant: TOML as in tracegen/mutants/patches, or a diff."),
+        typer.Option("--patch", help="Only the mutant in this file: TOML as in tracegen/mutants/patches, or a diff."),
     ] = None,
     auto: Annotated[
-        bool, typer.Option("--auto", help="Make mutants of the server's syntax trees; simulate until one is seen.")
+        bool, typer.Option("--auto", help="Generate mutants from the server's source; simulate until each is caught.")
     ] = False,
-    sample: Annotated[int | None, typer.Option(min=1, help="With --auto: so many, drawn by --seed.")] = None,
+    sample: Annotated[int | None, typer.Option(min=1, help="With --auto: how many, drawn by --seed.")] = None,
     seed: Annotated[int, typer.Option(min=0, help="With --sample: which ones.")] = 1,
     module: Annotated[
         list[str] | None,
         typer.Option(help="With --auto: a directory or file, such as impl/protocol (repeatable).", show_default="four"),
     ] = None,
     each_s: Annotated[
-        float, typer.Option(min=1, help="With --auto: seconds of a processor in which a mutant must be seen.")
+        float, typer.Option(min=1, help="With --auto: CPU seconds in which a mutant must be caught.")
     ] = 30.0,
-    lists: Annotated[bool, typer.Option("--list", help="Say which there are and what each breaks; run none.")] = False,
+    lists: Annotated[bool, typer.Option("--list", help="List the mutants and what each breaks; run none.")] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object and nothing else.")] = False,
     backend: Backend = "process",
     runs: Runs = RUNS / "mutants",
@@ -173,10 +173,10 @@ def mutants(
     """Measure the harness: each deliberate bug of the server must be caught, and the honest server never accused.
 
     Each mutant runs in a scenario of its own, or in `demo` (with a few seeds, until it is caught). Then the honest
-    server runs once a seed, the same scenarios taking turns.
+    server runs once per seed, cycling through the same scenarios.
 
     With --backend sim there are more mutants, and none has a scenario of its own: each seed draws one, and mutants and
-    the honest server get the same seeds (1..200 unless told otherwise).
+    the honest server get the same seeds (1..200 by default).
 
     With --auto they are made by small changes of the server's code, and those that no check sees are listed.
 

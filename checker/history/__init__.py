@@ -74,7 +74,7 @@ def unjudged(operations: Sequence[Operation], answers: Answers | None) -> Iterat
     """What could not be checked, in words and numbers: an accepted run claims nothing of it."""
     unknown = sum(operation.outcome == "unknown" for operation in operations)
     if unknown:
-        yield f"{unknown:,} operations had no answer, so nothing that they were told could be checked"
+        yield f"{unknown:,} operations had no answer, so their results could not be checked"
     answered = len(operations) - unknown
     if answers is None:
         yield f"the manifest has no [answers], so {answered:,} answers were not looked for in the traces"

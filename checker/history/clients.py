@@ -30,7 +30,7 @@ def check(operations: Iterable[Operation]) -> list[HistoryFault]:
                 faults.append(_fault(operation, f"its write id is {operation.write_id or 'none'}"))
         faults += _check_status(operation) if operation.is_write else _check_outcome(operation)
         if operation.generation == 0 and operation.deleted:
-            faults.append(_fault(operation, "it was told that something is deleted which was never written"))
+            faults.append(_fault(operation, "its answer reports the deletion of a path that was never written"))
         if operation.kind == "get" and operation.condition != "none":
             faults += _check_condition(operation)
     for own in by_client.values():

@@ -82,7 +82,7 @@ def _settle_made(known: Known, first: Operation, answered: list[Operation]) -> N
     if generation.maker is not None:
         known.fault(
             "one-writer",
-            f"two writes were both told that they made generation {number}: {generation.maker.id}, {first.id}",
+            f"two writes both reported making generation {number}: {generation.maker.id}, {first.id}",
             generation.maker,
             first,
         )
@@ -123,8 +123,7 @@ def _settle_tombstones(known: Known) -> None:
         if len({operation.write_id for operation in certain}) > 1:
             known.fault(
                 "one-writer",
-                f"two conditional deletes were both told that they made generation {number}: "
-                f"{certain[0].id}, {certain[1].id}",
+                f"two conditional deletes both reported making generation {number}: {certain[0].id}, {certain[1].id}",
                 *certain[:2],
             )
         others = [each for each in (unknown, *generation.visitors) if each is not None]
@@ -291,7 +290,7 @@ def check_unmade(order: Order) -> None:
             what = "something" if demand.deleted is None else "a tombstone" if demand.deleted else "an object"
             known.fault(
                 "written-once",
-                f"{demand.answered.id} ({demand.answered.kind}) was told generation {demand.answered_number}, but no "
+                f"{demand.answered.id} ({demand.answered.kind}) returned generation {demand.answered_number}, but no "
                 f"write can have made generation {demand.number} ({what}) by then",
                 demand.answered,
             )

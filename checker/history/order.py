@@ -87,7 +87,7 @@ class Order:
     def _fault(self, late: Operation, number: int, made: bool, early: Operation, early_number: int) -> None:
         fault = self.known.fault
         before = (
-            f"{early.id} ({early.kind}) had been told generation {early_number} before {late.id} ({late.kind}) began"
+            f"{early.id} ({early.kind}) had returned generation {early_number} before {late.id} ({late.kind}) began"
         )
         if made and number == early_number:
             fault("no-future", f"{before}, which is the write that made it", early, late)
@@ -96,4 +96,4 @@ class Order:
         elif late.client.startswith(LAST_LOOK):
             fault("nothing-lost", f"{before}, which found generation {number} when all was healed", early, late)
         else:
-            fault("real-time", f"{before}, which was told generation {number}", early, late)
+            fault("real-time", f"{before}, which returned generation {number}", early, late)

@@ -36,7 +36,7 @@ def _check_sightings(order: Order) -> tuple[At, At]:
             if sighting.version > sighting.last:
                 known.fault(
                     "version-made",
-                    f"{sighting.operation.id} was told of version {sighting.version} at generation {sighting.last}, "
+                    f"{sighting.operation.id} saw version {sighting.version} at generation {sighting.last}, "
                     "before it can have been made",
                     sighting.operation,
                 )
@@ -54,7 +54,7 @@ def _check_kept(order: Order, sighting: Sighting) -> None:
         order.known.fault(
             "version-kept",
             f"{sighting.operation.id} ({sighting.operation.kind}) did not find version {sighting.version}, of which "
-            f"{made.id} had been told, and nobody can have deleted it by then",
+            f"{made.id} had returned, and nobody can have deleted it by then",
             sighting.operation,
             made,
         )
@@ -98,7 +98,7 @@ def _check_current(order: Order, alive: At) -> None:
             known.fault(
                 "newest-is-current",
                 f"{reader.id} was told at generation {number} that version {current or 'none'} is the current one, "
-                f"but version {version}, of which {witness.id} was told, must have been there",
+                f"but version {version}, which {witness.id} saw, must have been there",
                 reader,
                 witness,
             )

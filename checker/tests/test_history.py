@@ -443,7 +443,7 @@ def test_what_could_not_be_checked_is_counted_in_words() -> None:
         get("d", 3, 4, 1, "b", node="n1"),
     ]
     assert list(unjudged(operations, REGISTER.answers)) == [
-        "1 operations had no answer, so nothing that they were told could be checked",
+        "1 operations had no answer, so their results could not be checked",
         "1 of 3 answers name no node, so they were not looked for in the traces",
     ]
     assert list(unjudged(operations[1:], None)) == [

@@ -6,7 +6,7 @@ initial_cluster:
     - {node_id: n3, bind_addr: "0.0.0.0:8080", advertise_addr: "n3:8080", disks: [{path: /disk/n3}]}
   replication: {factor: 3, min_write_replicas: 2}
 auth: {cluster_secret: "${AMBERIO_SECRET}"}
-native: {anonymous: true}  # whoever reaches a node may read and write everything: the ports are those of this machine only
+native: {anonymous: true}  # anyone who reaches a node may read and write everything: the ports are those of this machine only
 monitoring: {anonymous: [healthz, metrics]}
 archive:
   archive_type: s3

@@ -1,4 +1,4 @@
-"""The internal API, under /internal/v1 (native-api.md; feature A4): this replica's own records, for nodes and tools.
+"""The internal API, under /internal/v1 (docs/native-api.md): this replica's own records, for nodes and tools.
 
 Every request must prove knowledge of the cluster secret (`nodes_only.py`). Client keys give no access.
 """
@@ -87,7 +87,7 @@ class RepairAnswer(msgspec.Struct, frozen=True):
 
 
 class InternalApi:
-    """The operations of A4, on this node's own store."""
+    """The internal API, on this node's own store."""
 
     def __init__(self, replica: Replica, healer: Healer, door: NodesOnly, total_slots: int) -> None:
         self._replica = replica

@@ -1,4 +1,4 @@
-"""The native API for clients, under /_/api/v1 (native-api.md; features A1 and A2). Decides answers, renders none."""
+"""The native API for clients, under /_/api/v1 (docs/native-api.md). Decides answers, renders none."""
 
 from collections.abc import AsyncIterator, Mapping
 from datetime import UTC, datetime
@@ -109,7 +109,7 @@ class SlotAnswer(msgspec.Struct, frozen=True):
 
 
 class NativeApi:
-    """The operations of A1 and A2 on one node. `draining`: the node is about to stop."""
+    """The native API of one node. `draining`: the node is about to stop."""
 
     def __init__(self, node: ObjectNode) -> None:
         self._node = node

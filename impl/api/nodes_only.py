@@ -70,7 +70,7 @@ class NodesOnly:
         return msgspec.structs.replace(answer, headers=(*answer.headers, (PROOF.decode(), proof)))
 
     def _challenge(self) -> str:
-        """A new challenge. Nothing is stored until it is used, so strangers can request any number of them."""
+        """A new challenge. Nothing is stored until it is used, so anyone can request any number of them."""
         text = f"{int(self._clock.monotonic_s() * 1000)}.{self._random.token()}"
         return f"{text}.{self._mac(text)}"
 

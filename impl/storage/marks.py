@@ -6,7 +6,7 @@ back with a lower one is an old copy, restored from a backup or a snapshot: it h
 accepted since.
 
 The mark rises in the transaction of a commit, and is reported before any vote that rests on that commit. So a crash
-never makes a disk look old, and whoever counts the vote knows the mark. On an empty disk it begins above those of all
+never makes a disk look old, and the vote's receiver knows the mark. On an empty disk it begins above those of all
 earlier lives (lives.py). A disk is named by its node and its number there: `n2/1`.
 """
 

@@ -40,16 +40,16 @@ def s3_command(
     endpoint: Annotated[list[str], typer.Option(help="URL of the store; repeat it for other addresses of the same.")],
     bucket: Annotated[str, typer.Option(help="A bucket to write to; everything is deleted again.")],
     region: Annotated[str, typer.Option(help="For the signatures.")] = "us-east-1",
-    clients: Annotated[int, typer.Option(min=2, max=200, help="How many ask at once.")] = 16,
+    clients: Annotated[int, typer.Option(min=2, max=200, help="Concurrent clients.")] = 16,
     operations: Annotated[int, typer.Option(min=200, help="About how many requests.")] = 6000,
     application: Annotated[
         str | None, typer.Option("--for", help=f"Fail only for what this needs: {', '.join(PROFILES)}.")
     ] = None,
-    seed: Annotated[int, typer.Option(min=0, help="What is random is drawn from it.")] = 1,
+    seed: Annotated[int, typer.Option(min=0, help="The seed of all random choices.")] = 1,
     junit: Annotated[Path | None, typer.Option(help="Write a JUnit file, too.")] = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object and nothing else.")] = False,
 ) -> None:
-    """Find out whether any S3 endpoint keeps what applications rely on.
+    """Find out whether an S3 endpoint keeps the promises that applications rely on.
 
     Many clients write, read, list and delete in one bucket at once, and race for conditional writes. Each promise is
     seen to hold, or broken by a few requests, which are printed as lines for the AWS CLI. Keys are taken from

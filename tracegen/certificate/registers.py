@@ -67,7 +67,9 @@ def _judge(clients: Clients, calls: Sequence[Call]) -> None:
     wrong = contradiction(accesses)
     if wrong:
         unexplained = [access.about for access in wrong if isinstance(access.about, Call)]
-        findings.broken("reads-are-linearizable", "no order of these explains what clients were told", unexplained)
+        findings.broken(
+            "reads-are-linearizable", "no order of these explains the answers that clients got", unexplained
+        )
     else:
         findings.held("reads-are-linearizable", sum(not access.is_write for access in accesses))
 

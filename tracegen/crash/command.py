@@ -31,7 +31,7 @@ def crash_command(
 
     Each seed is two short workloads on one node's disk: on a new one, and on one whose data is migrated first. Every
     write, sync, rename and removal is seen, SQLite's too; it needs FUSE. What was answered must be there after each
-    crash, and nothing may be there by half.
+    crash, and nothing may be half written.
 
     \b
     Example: tracegen crash --seeds 1..20

@@ -23,7 +23,7 @@ KEPT: Final = Path("runs") / "matrix"
 
 
 def matrix_command(
-    minutes: Annotated[float, typer.Option(min=0, help="Try for so long what is not known yet; 0: only print.")] = 0.0,
+    minutes: Annotated[float, typer.Option(min=0, help="How long to try untested pairs; 0: only print.")] = 0.0,
     kept: Annotated[Path, typer.Option(help="Where the results are kept, to go on from there.")] = KEPT,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object and nothing else.")] = False,
 ) -> None:

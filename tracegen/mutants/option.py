@@ -8,6 +8,6 @@ Broken = Annotated[
     list[str] | None,
     typer.Option(
         "--mutant",
-        help="Break the server on purpose: the name of a mutant, or a file of one: TOML or a diff (repeatable).",
+        help="Break the server on purpose: the name of a mutant, or its file: TOML or a diff (repeatable).",
     ),
 ]

@@ -29,7 +29,7 @@ def shrink_command(
     """Make a failing run small: fewer operations, faults, nodes and keys, until what is left reads like a story.
 
     What the run's clients did and what was broken is done again on simulated nodes, less and less of it, as long as
-    it fails in the same way. Also a run of real processes can be shrunk, if it fails on simulated ones, too.
+    it fails in the same way. A run of real processes can be shrunk if it also fails in the simulator.
 
     \b
     Example: tracegen sim --seeds 1..200

@@ -25,14 +25,14 @@ RUNS: Final = Path("runs") / "soak"
 
 
 def soak_command(
-    minutes: Annotated[float, typer.Option(min=0.1, max=7 * 24 * 60, help="No run begins after so long.")] = 10.0,
+    minutes: Annotated[float, typer.Option(min=0.1, max=7 * 24 * 60, help="Start no new run after this time.")] = 10.0,
     seed: Annotated[int, typer.Option(min=0, help="The first; each run takes the next one.")] = 1,
     backend: Annotated[str, typer.Option(help="Where nodes run: process, docker or sim.")] = "process",
     runs: Annotated[Path, typer.Option("--runs", help="Where failing runs are kept.")] = RUNS,
     mutant: Broken = None,
-    as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object a run and nothing else.")] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per run and nothing else.")] = False,
 ) -> None:
-    """Run random scenarios until the time is over, and keep each run whole in which something is wrong.
+    """Run random scenarios until the time is over, and keep every run that fails.
 
     A seed draws one of the scenarios that the backend can do, often with a fault of another one. A kept run has its
     traces, history, logs, configuration and disks, the scenario with its seed, and in run.json the image's digest.
@@ -64,10 +64,10 @@ def soak_command(
 def replay_command(
     run: Annotated[Path, typer.Argument(help="The directory of a run.")],
 ) -> None:
-    """Run again what a run was of: same scenario, seed, schedule of faults, backend; and compare the verdicts.
+    """Repeat a run with the same scenario, seed, faults and backend, and compare the verdicts.
 
-    In the simulator the same happens again, event by event. Real nodes are only asked and broken alike: what comes of
-    it is up to chance, too.
+    In the simulator the same happens again, event by event. Real nodes get the same requests and faults, but
+    their timing differs, and so may the result.
 
     \b
     Example: tracegen replay runs/soak/soak-kill-one-17

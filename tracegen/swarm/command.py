@@ -46,7 +46,7 @@ def sim_command(
         "runs/sim"
     ),
     tlc_every: Annotated[
-        int, typer.Option(min=0, help="Have TLC judge every so manieth run, besides all that fail; 0: none at all.")
+        int, typer.Option(min=0, help="Have TLC judge every n-th run, besides all that fail; 0: none at all.")
     ] = 50,
     guided: Annotated[
         bool,
@@ -66,7 +66,7 @@ def sim_command(
 
     With --cluster, the seeds go to a Dask cluster: `dask scheduler`, and `dask
     worker ADDRESS` on each machine, all with this same Amberio and `distributed`
-    installed. What a worker had that dies, another does again; the outcomes are
+    installed. If a worker dies, another one repeats its work; the outcomes are
     the same. Runs that are kept come here, and TLC judges them here.
 
     \b

@@ -24,7 +24,7 @@ def system_command(
     runs: Annotated[Path, typer.Option(help="Where the run has its files: logs, and history.ndjson.")] = RUNS,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object and nothing else.")] = False,
 ) -> None:
-    """Start a system, kill and pause its nodes while clients write and read, and judge what clients were told.
+    """Start a system, kill and pause its nodes while clients write and read, and judge the answers that they got.
 
     Each key must look like one register to all clients: linearizable. No spec and no traces are needed.
 

@@ -15,7 +15,7 @@ SERVER = """
 import http.server, pathlib, sys, urllib.parse
 room = pathlib.Path(sys.argv[2])
 class Handler(http.server.BaseHTTPRequestHandler):
-    def log_message(self, *said): pass
+    def log_message(self, *_): pass
     def answer(self, status, body=b""):
         self.send_response(status); self.send_header("content-length", str(len(body))); self.end_headers()
         self.wfile.write(body)

@@ -130,7 +130,7 @@ class _ErrorBody(msgspec.Struct, frozen=True):
 
 
 def error_answer(error: AmberioError, request_id: str, headers: HeaderPairs = ()) -> Answer:
-    """The standard error answer (native-api.md), built from the class attributes of the error."""
+    """The standard error answer (docs/native-api.md), built from the class attributes of the error."""
     if error.outcome is not None:
         headers += (("x-amberio-outcome", error.outcome),)
     if error.retry_after_s is not None:

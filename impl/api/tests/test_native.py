@@ -1,4 +1,4 @@
-"""A1 and A2: the answers of the native API, on the direct path and through Tornado (native-api.md)."""
+"""The answers of the native API, on the direct path and through Tornado (docs/native-api.md)."""
 
 import hashlib
 from urllib.parse import quote

@@ -150,7 +150,7 @@ def test_any_interference_in_either_direction_ends_the_link_without_effect(edit:
 
 
 def test_a_recorded_conversation_opens_no_link_and_cuts_none() -> None:
-    """The fault of issue 13: one sniffed packet let a stranger in, under the name of a node."""
+    """One sniffed packet once let an attacker in, under the name of a node."""
 
     async def story(peers: Peers, answering: Answering, between: Between) -> None:
         await peers.ask("n2", read("now", "q1"), 5.0)

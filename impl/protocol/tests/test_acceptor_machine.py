@@ -1,6 +1,6 @@
 """One acceptor under restarts and messages that come early, late, twice or never, against a model of three variables.
 
-The model is `prepare` and `accept` of design.md's table in a few lines. In addition, the answers alone are checked for
+The model is `Promise` and `Accept` of Register.tla in a few lines. In addition, the answers alone are checked for
 what Paxos relies on: no promise is broken, and what was accepted at a ballot never changes.
 """
 

@@ -15,9 +15,9 @@ def clean_command(
     everything: Annotated[bool, typer.Option("--all", help="Also runs whose harness is alive.")] = False,
     images: Annotated[bool, typer.Option("--images", help="Also the images; the next run builds them anew.")] = False,
 ) -> None:
-    """Remove what runs in containers left at the Docker engine: containers, networks, volumes, found by their labels.
+    """Remove the containers, networks and volumes that earlier runs left behind.
 
-    A run removes all of that itself, however it ends; what is left is of one that could not.
+    A run normally cleans up after itself, however it ends. Leftovers are found by their labels.
 
     Example: tracegen clean
     """
