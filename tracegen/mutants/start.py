@@ -54,27 +54,34 @@ class _Loader(importlib.machinery.SourceFileLoader):
 
 
 class _Finder(importlib.abc.MetaPathFinder):
-    """Finds modules as usual, and lets `_Loader` load the changed ones."""
+    """Finds modules as usual, and lets `_Loader` load the changed ones, and those of their packages that assert."""
 
     def __init__(self, changes: Sequence[Mapping[str, str]]) -> None:
         self._changes = changes
         paths = [Path(change["file"]) for change in changes]
         self._names = {path.parent.name if path.stem == "__init__" else path.stem for path in paths}
+        self._packages = {path.parts[0] for path in paths}
 
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> importlib.machinery.ModuleSpec | None:
-        if fullname.rpartition(".")[2] not in self._names:
+        is_of_program = fullname.partition(".")[0] in self._packages
+        if not is_of_program and fullname.rpartition(".")[2] not in self._names:
             return None
         for finder in sys.meta_path:
             spec = None if finder is self else finder.find_spec(fullname, path, target)
             if spec is not None:
                 origin = f"/{spec.origin}"
                 own = [change for change in self._changes if origin.endswith(f"/{change['file']}")]
-                if own and spec.origin:
+                if spec.origin and (own or (is_of_program and _asserts(spec.origin))):
                     spec.loader = _Loader(fullname, spec.origin, own)
                 return spec
         return None
+
+
+def _asserts(file: str) -> bool:
+    """Might this module have an assertion? All others keep their cached bytecode."""
+    return file.endswith(".py") and b"assert " in Path(file).read_bytes()
 
 
 def install(changes: Sequence[Mapping[str, str]]) -> None:

@@ -70,3 +70,5 @@ def test_a_program_runs_with_the_changes_in_the_modules_that_it_imports(tmp_path
     assert output(("program/__init__.py", "1", "3"), ("program/other.py", "2", "4")) == "3 4 ['a']\n"
     assert output(("program/__main__.py", "print(ONE,", "print(0,")) == "0 2 ['a']\n"
     assert output(("program/other.py", "2", "4; assert TWO == 2")) == "1 4 ['a']\n", "no assertion stops a mutant"
+    (package / "other.py").write_text("from program import ONE\nassert ONE == 1\nTWO = 2\n")
+    assert output(("program/__init__.py", "1", "3")) == "3 2 ['a']\n", "nor does one in another module"
