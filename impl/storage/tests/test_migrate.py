@@ -104,7 +104,12 @@ heads = st.builds(
     ).map(tuple),
     attributes=st.lists(st.tuples(texts, texts), max_size=2).map(tuple),
 )
-registers = st.builds(Register, ballots, st.just(NO_BALLOT) | ballots, st.none() | heads)
+registers = st.builds(
+    lambda promised, accepted, head: Register(max(promised, accepted), accepted, head),
+    ballots,
+    st.just(NO_BALLOT) | ballots,
+    st.none() | heads,
+)
 
 
 @settings(max_examples=25, deadline=None)
