@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from integration.clients import installed
+from integration.clients import ROOT, installed
 from integration.cluster import wait_until
 from tracegen.backend.spawning import free_ports
 
@@ -166,3 +166,18 @@ def _runs(process: int) -> bool:
         return Path(f"/proc/{process}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
     except OSError:
         return False
+
+
+@pytest.mark.clients
+def test_the_examples_for_clients_work_as_they_are_written(tmp_path: Path, shell: dict[str, str]) -> None:
+    page = (ROOT / "docs/clients.md").read_text(encoding="utf-8")
+    port = str(free_ports(1)[0])
+    with quickstart(tmp_path / "data", "--port", port) as started:
+        started.wait_until_printed("curl")
+        shell |= dict(re.findall(r"(AWS_\w+)=(\S+)", started.printed))
+        shell |= {"ENDPOINT": f"http://127.0.0.1:{port}", "AWS_DEFAULT_REGION": "us-east-1"}
+        for client in ("AWS CLI", "boto3", "rclone"):
+            ((language, code),) = re.findall(rf"## {client}\n.*?```(\w+)\n(.*?)```", page, re.DOTALL)
+            command = [sys.executable, "-c", code] if language == "python" else ["bash", "-ec", code]
+            done = subprocess.run(command, env=shell, capture_output=True, text=True)
+            assert done.returncode == 0 and done.stdout.endswith("hello\n"), (client, done.stderr)
