@@ -16,6 +16,8 @@ DOCUMENTS = sorted(
     if file.suffix == ".md"
 )
 LINK = re.compile(r"\]\(([^)#\s]+)[^)]*\)")
+CITED = re.compile(r"https://\S+|\b([\w-]+\.md)\b")
+"""The name of a document; a URL matches without one."""
 DEFINED = re.compile(r"`([\w./]+\.py)` `([\w.]+)`")
 
 
@@ -36,3 +38,11 @@ def test_functions_are_defined_where_documents_place_them(document: Path) -> Non
         source = (ROOT / file).read_text(encoding="utf-8")
         for part in name.split("."):
             assert re.search(rf"^ *(async )?(def|class) {part}\b", source, re.MULTILINE), f"{file} has no {name}"
+
+
+def test_no_source_cites_a_document_that_is_not_in_the_repository() -> None:
+    known = {document.name for document in DOCUMENTS}
+    packages = ("impl", "checker", "tracegen", "integration", "ci")
+    files = [*DOCUMENTS, *(file for package in packages for file in (ROOT / package).rglob("*.py"))]
+    cited = [(file, name) for file in files for name in CITED.findall(file.read_text(encoding="utf-8"))]
+    assert [(file, name) for file, name in cited if name and name not in known] == []

@@ -29,6 +29,7 @@ from impl.doors import RealClock, RealRandom
 from impl.server.main import ClientApis, all_routes
 from integration.closed_nodes import ClosedNodes
 from integration.cluster import running
+from integration.test_documents import ROOT
 
 BUCKET, KEY = "photos", "private/cat.jpg"
 OPEN = {("GET", "/_/api/v1/healthz"), ("HEAD", "/_/api/v1/healthz")}
@@ -74,6 +75,12 @@ def s3_served() -> Iterator[tuple[str, str]]:
 def with_query(target: str, more: dict[str, str]) -> str:
     """The URL with these arguments, as a presigned one has what else would be headers."""
     return f"{target}{'&' if '?' in target else '?'}{urlencode(more)}"
+
+
+def test_the_reference_lists_exactly_the_native_and_internal_routes() -> None:
+    page = (ROOT / "docs/native-api.md").read_text(encoding="utf-8").replace("{path}`", f"{BUCKET}/{KEY}`")
+    listed = set(re.findall(r"`([A-Z]+) (/[^`?]+)", re.sub(r"\{\w+\}", "1", page)))
+    assert listed == {each for each in served() if each[1].startswith(("/_/api/", "/_metrics", "/internal/"))}
 
 
 @pytest.mark.parametrize("who", ["nobody", "bob"])

@@ -1,6 +1,7 @@
 """A manifest chooses the model that judges clients' histories: a built-in one, or its own."""
 
 import json
+from pathlib import Path
 
 import pytest
 from typer.testing import CliRunner
@@ -83,3 +84,10 @@ def test_a_model_beside_the_manifest_refuses_a_run_that_tlc_accepts(lock: LockRu
     result = CliRunner().invoke(app, ["verify", str(lock.path), "--manifest", str(lock.manifest)])
     assert result.exit_code == 1 and "b never got its turn" in result.output
     assert "b never got its turn" in (lock.path / "report.html").read_text()
+
+
+def test_the_model_in_the_manual_works(lock: LockRun) -> None:
+    page = (Path(__file__).parents[2] / "docs/manifests.md").read_text(encoding="utf-8")
+    lock.manifest.with_name("fences.py").write_text(page.partition("```python")[2].partition("```")[0])
+    (fault,) = judged(lock, "fences.py:judge", FIRST, SECOND, FIRST).faults
+    assert fault.text == "1 was given twice"

@@ -1,5 +1,6 @@
 """Generated reference files are what the code says now."""
 
+import re
 import tomllib
 
 import jsonschema
@@ -59,3 +60,8 @@ def test_the_schema_accepts_a_manifest_but_no_unknown_key(name: str) -> None:
     tree = tomllib.loads((ROOT / name).read_text(encoding="utf-8"))
     validator = jsonschema.Draft202012Validator(manifest.json_schema())
     assert validator.is_valid(tree) and not validator.is_valid(tree | {"histroy": "register"})
+
+
+def test_every_key_of_a_manifest_has_a_row_in_the_reference() -> None:
+    rows = re.findall(r"^\| (.*?) \|", (ROOT / "docs/manifests.md").read_text(encoding="utf-8"), re.MULTILINE)
+    assert set(manifest.json_schema()["$defs"]["_File"]["properties"]) <= set(re.findall(r"`\[*(\w+)", " ".join(rows)))
