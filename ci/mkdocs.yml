@@ -26,19 +26,26 @@ nav:
   - Tutorial: tutorial.md
   - How-to:
       - Set up a server: quickstart.md
+      - Run three nodes: cluster.md
+      - Connect an S3 client: clients.md
       - Manage access: access.md
       - Connect nodes: nodes.md
       - Restart and reload: restarts.md
+      - Upgrade: upgrade.md
       - Use an archive: archive.md
       - Back up and restore: backup.md
       - Serve Iceberg tables: iceberg.md
       - Serve block volumes: volumes.md
       - Test any S3 store: certificate.md
       - Test your own system: systems.md
+      - Gate merges: gating.md
       - Contribute: contributing.md
   - Reference:
       - Configuration: configuration.md
       - S3 operations: s3.md
+      - Native and internal APIs: native-api.md
+      - Commands: commands.md
+      - Manifests: manifests.md
       - Errors and exit codes: errors.md
       - Metrics: metrics.md
       - Limits: overload.md
@@ -47,4 +54,6 @@ nav:
       - Changelog: changelog.md
   - Explanation:
       - Architecture: architecture.md
+      - What is proved: evidence.md
+      - Decisions: decisions.md
       - Bit rot: bit-rot.md

@@ -1,8 +1,9 @@
-"""The commands that the documents show exist, and take these arguments. Those of the README work.
+"""The commands that the documents show exist, and take these arguments. Those of the overview pages work.
 
 `test_tutorial.py` runs those of the tutorial, and `test_quickstart.py` starts servers.
 """
 
+import json
 import re
 import shlex
 from collections.abc import Iterable, Iterator
@@ -17,7 +18,6 @@ import typer
 import checker.cli
 import impl.volumes.command
 import tracegen.cli
-from ci.reference import configuration
 from impl.config.file import settings_of
 from impl.config.yaml_reader import read_yaml
 from impl.server import command_line
@@ -39,7 +39,9 @@ APPS = {
 TARGETS = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE))
 
 
-README = (ROOT / "README.md").read_text(encoding="utf-8")
+OVERVIEW = "".join(
+    (ROOT / name).read_text(encoding="utf-8") for name in ("README.md", "docs/commands.md", "docs/cluster.md")
+)
 QUICK = ("tracegen list", "python -m impl.server --help")
 ELSEWHERE = {
     "make setup": ".ci/run",
@@ -118,7 +120,7 @@ TLS = {"certificate_file": "node.pem", "key_file": "node.key"}
 @pytest.mark.parametrize("document", DOCUMENTS, ids=lambda file: str(file.relative_to(ROOT)))
 def test_a_configuration_in_a_document_can_be_read(document: Path) -> None:
     text = document.read_text(encoding="utf-8")
-    schema = jsonschema.Draft202012Validator(configuration.json_schema())
+    schema = jsonschema.Draft202012Validator(json.loads((ROOT / "docs/configuration.schema.json").read_bytes()))
     environment = dict.fromkeys(re.findall(r"\$\{(\w+)\}", text), "eight-letters-at-least") | {"SECRET": "a-secret"}
     for language, block in BLOCK.findall(text):
         tree = read_yaml(block) if language == "yaml" else {}
@@ -129,23 +131,23 @@ def test_a_configuration_in_a_document_can_be_read(document: Path) -> None:
             schema.validate(tree)
 
 
-def of_readme() -> Iterator[Any]:
-    """The commands of the README that nothing else runs."""
-    for program, arguments in called(shown_in(README)):
+def of_overview() -> Iterator[Any]:
+    """The commands of the overview pages that nothing else runs."""
+    for program, arguments in called(shown_in(OVERVIEW)):
         command = shlex.join([*program.split(), *arguments])
         if not command.startswith(tuple(ELSEWHERE)):
             yield pytest.param(command, marks=() if command in QUICK else pytest.mark.deep)
 
 
-@pytest.mark.parametrize("command", tuple(of_readme()))
-def test_a_command_of_the_readme_works(command: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize("command", tuple(of_overview()))
+def test_a_command_of_the_overview_works(command: str, tmp_path: Path) -> None:
     typed = command.replace("make ", "make -o .venv/.ready ") if command.startswith("make ") else f".venv/bin/{command}"
     ended = Clone(tmp_path).run(typed)
     assert ended.returncode == 0, ended.stdout + ended.stderr
 
 
-def test_what_runs_the_other_commands_of_the_readme_is_there() -> None:
-    shown = [shlex.join([*program.split(), *arguments]) for program, arguments in called(shown_in(README))]
+def test_what_runs_the_other_commands_of_the_overview_is_there() -> None:
+    shown = [shlex.join([*program.split(), *arguments]) for program, arguments in called(shown_in(OVERVIEW))]
     for beginning, file in ELSEWHERE.items():
-        assert any(command.startswith(beginning) for command in shown), f"the README has no {beginning} any more"
+        assert any(command.startswith(beginning) for command in shown), f"no overview has {beginning} any more"
         assert (ROOT / file).exists()

@@ -1,4 +1,4 @@
-"""The tutorial works as it is written: its files, its commands, and what they print."""
+"""The tutorial and the README's session work as written: their files, their commands, and what they print."""
 
 import re
 from collections.abc import Iterator
@@ -73,3 +73,12 @@ def follow(title: str, clone: Clone) -> None:
 @pytest.mark.parametrize("title", ["1. A first verdict", "2. A first mutant", "3. A first specification"])
 def test_a_section_works_as_it_is_written(title: str, tmp_path: Path) -> None:
     follow(title, Clone(tmp_path))
+
+
+def test_the_session_of_the_readme_is_a_real_one(tmp_path: Path) -> None:
+    (session,) = re.findall(r"```console\n\$ (.*?)```", (ROOT / "README.md").read_text(encoding="utf-8"), re.DOTALL)
+    clone = Clone(tmp_path)
+    for step in session.split("\n$ "):
+        command, _, shown = step.partition("\n")
+        output = clone.run(command).stdout
+        assert pattern(shown).search(output), output
