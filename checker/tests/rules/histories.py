@@ -2,11 +2,12 @@
 
 from msgspec.structs import replace
 
+from checker.history.models import RegisterOperation
 from checker.operations import Operation
 from checker.tests import test_history as plain
 from checker.tests import test_history_versions as versions
 from checker.tests.honest_register import PATH, sha256_of
-from checker.tests.rules.records import Records
+from checker.tests.rules.records import Records, RegisterRecords
 from checker.tests.test_history import W1, delete, get, put, refused
 from checker.tests.test_history_versions import copy, erase, get_version, listed, listed_versions, tag
 
@@ -92,7 +93,9 @@ WRONG: dict[str, list[Operation]] = {
 }
 
 COLLECTED = [{"event": "Collect", "path": PATH, "was_generation": 2}]
-RECORDS = {name: Records(operations) for name, operations in WRONG.items()} | {
+RECORDS: dict[str, Records | RegisterRecords] = {
+    **{name: Records(operations) for name, operations in WRONG.items()},
+    "a register with a value that nobody wrote": RegisterRecords([RegisterOperation("k", "read", 1, 0, 10)]),
     "a put that asked for the generation before a forgotten one": Records(
         [W1, DELETED, put("w3", 40, 50, 3, condition="generation_is", condition_generation=1)], COLLECTED
     ),

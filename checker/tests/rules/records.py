@@ -8,8 +8,9 @@ from typing import Any
 import msgspec
 
 from checker import history
+from checker.history import models
 from checker.load import TraceFile, Traces
-from checker.operations import Operation
+from checker.operations import HISTORY, Operation
 from checker.run_file import RunFile, contradictions
 from checker.tests.test_history import REGISTER
 
@@ -41,3 +42,17 @@ class Records:
             *contradictions(self.run, traces, self.operations),
             *(fault.text for fault in history.check(folder, REGISTER.answers, self.operations)),
         ]
+
+
+@dataclass(frozen=True)
+class RegisterRecords:
+    """A history for the model `register`, which needs no other record."""
+
+    operations: Sequence[models.RegisterOperation]
+
+    def judge_in(self, folder: Path) -> Judge:
+        """Write the history to this folder."""
+        folder.mkdir()
+        (folder / HISTORY).write_bytes(msgspec.json.Encoder().encode_lines(self.operations))
+        recorded = models.Recorded(folder, REGISTER, Traces(REGISTER, ()), RunFile())
+        return lambda: [fault.text for fault in models.register(recorded).faults]

@@ -12,7 +12,7 @@ from typing import Final
 
 from checker import history, run_file
 from checker.tests.rules import histories, joins
-from checker.tests.rules.records import Judge, Records
+from checker.tests.rules.records import Judge, Records, RegisterRecords
 from checker.tests.rules.weakening import weakenings
 
 CORRUPTIONS: Final = histories.RECORDS | joins.WRONG
@@ -21,7 +21,7 @@ NOTES: Final = (history.unjudged,)
 """The sentences of these functions refuse nothing."""
 
 
-def let_through(corruptions: Mapping[str, Records], room: Path) -> dict[str, str]:
+def let_through(corruptions: Mapping[str, Records | RegisterRecords], room: Path) -> dict[str, str]:
     """For each weakening, a corruption that is refused without it and accepted with it; "" if there is none."""
     judges = {name: each.judge_in(room / str(number)) for number, (name, each) in enumerate(corruptions.items())}
     calls = {name: _calls(judge) for name, judge in judges.items() if judge()}
