@@ -1,0 +1,19 @@
+"""The archive of TLC's classes is used, and TLC does not depend on it."""
+
+import subprocess
+from pathlib import Path
+
+from checker import class_archive, tlc
+
+
+def test_java_takes_tlc_from_the_archive() -> None:
+    tool = tlc.locate()
+    command = [str(tool.java), *tool.java_options, "-Xlog:class+load", "-cp", str(tool.jar), "--dry-run", "tlc2.TLC"]
+    assert "tlc2.TLC source: shared objects file" in subprocess.run(command, capture_output=True, text=True).stdout
+
+
+def test_an_archive_that_cannot_be_made_is_not_used_and_leaves_nothing_behind(tmp_path: Path) -> None:
+    jar = tmp_path / "empty.jar"
+    jar.touch()
+    assert class_archive.java_options(tlc.locate().java, jar) == ()
+    assert list((tmp_path / "__pycache__").iterdir()) == []
