@@ -5,6 +5,8 @@ server. Nodes die with the harness, however it ends.
 """
 
 import asyncio
+import contextlib
+import os
 import platform
 import random
 import shutil
@@ -63,7 +65,9 @@ class _Node:
     def send(self, number: signal.Signals) -> None:
         if self.process is None or self.process.returncode is not None:
             raise HarnessError(f"{self.node_id} is gone: it cannot get {number.name}")
-        self.process.send_signal(number)
+        # Not `send_signal`: it reaps a process that has just died, and asyncio then reports 255 as its exit code.
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(self.process.pid, number)
 
 
 class ProcessCluster:
