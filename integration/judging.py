@@ -10,7 +10,7 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
 from typing import Any, Final
@@ -22,6 +22,7 @@ from checker.order import linear_extension
 from tracegen import scenario as scenarios
 from tracegen.backend.sim.session import simulate
 from tracegen.places import RunPlaces
+from tracegen.writing import to_toml
 
 ROOT: Final = Path(__file__).parent.parent
 SCENARIO: Final = str(Path(__file__).parent / "corpus.toml")
@@ -157,8 +158,8 @@ def _line(node: str, incarnation: int, seq: int, kind: str, fields: Fields) -> s
 def run_of_processes(folder: Path, scenario: str, *, seed: int = 3, mutants: Sequence[str] = ()) -> Path:
     """Make a run with real processes.
 
-    On a busy machine, a fault may find nothing to disturb; the run then reports itself inadequate, and is repeated with
-    the next seed.
+    On a busy machine, clients get less done, and a fault may find too little to disturb. The run then reports itself
+    inadequate, and is repeated with the next seed and twice the time.
     """
     output = ""
     for attempt in range(seed, seed + ATTEMPTS):
@@ -170,7 +171,15 @@ def run_of_processes(folder: Path, scenario: str, *, seed: int = 3, mutants: Seq
         if done.returncode in (0, 1):
             return folder
         output = f"exit code {done.returncode}\n{done.stdout}\n{done.stderr}"
+        scenario = _twice_as_long(scenario, folder.with_name(f"{Path(scenario).stem}.toml"))
     raise AssertionError(f"no run in {ATTEMPTS} is evidence; the last one: {output}")
+
+
+def _twice_as_long(scenario: str, file: Path) -> str:
+    short = scenarios.find(scenario)
+    faults = tuple(replace(fault, at_s=2 * fault.at_s, for_s=2 * fault.for_s) for fault in short.faults)
+    file.write_text(to_toml(replace(short, duration_s=2 * short.duration_s, faults=faults)))
+    return str(file)
 
 
 def run_of_simulator(folder: Path, scenario: str, *, seed: int = 3, mutants: Sequence[str] = ()) -> Path:
