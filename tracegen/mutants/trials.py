@@ -31,7 +31,8 @@ Notify = Callable[[str], None]
 @cache
 def on_real_nodes() -> tuple[str, ...]:
     """The mutants that have their own scenario."""
-    return tuple(name for name in catalogue.names() if f"mutant-{name}" in scenarios.names())
+    known = scenarios.names()
+    return tuple(name for name in catalogue.names() if f"mutant-{name}" in known)
 
 
 @dataclass(frozen=True)
