@@ -1,12 +1,17 @@
 """`python -m impl.server`, and `amberio` where it is installed. See command_line.py."""
 
+import gc
 from typing import NoReturn
-
-from impl.server.command_line import main
-from impl.server.main import leave
 
 
 def run() -> NoReturn:
+    # Imports leave next to no garbage, but looking for it would take a tenth of their time.
+    gc.disable()
+    from impl.server.command_line import main
+    from impl.server.main import leave
+
+    gc.freeze()
+    gc.enable()
     leave(main())
 
 
