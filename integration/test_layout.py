@@ -1,6 +1,7 @@
 """Imports follow the layers in docs/architecture.md, so that a newcomer can trust the layout of the folders."""
 
 import ast
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -8,6 +9,7 @@ import pytest
 ROOT = Path(__file__).resolve().parent.parent
 
 
+@cache
 def imported(file: Path) -> set[str]:
     """The modules that a file imports, anywhere in it."""
     modules: set[str] = set()
