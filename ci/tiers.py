@@ -1,6 +1,7 @@
 """`python -m ci.tiers [TIER...]`: run the test suite tier by tier, and report how long each took and what was slow.
 
-A test belongs to the tier that it is marked with, or to `quick` if it has no such mark.
+A test belongs to the tier that it is marked with, or to `quick` if it has no such mark. Quick tests that can be
+small or large (`sized`, see conftest.py) are small there, and run again at their full size in `deep`.
 
 Failed tests are run once more, alone, as an overloaded machine is not the server's fault. A test that passes then is
 reported as unstable, to be fixed; one that fails again fails the suite.
@@ -43,6 +44,8 @@ Result = Literal["passed", "unstable", "FAILED"]
 
 def marks(tier: Tier) -> str:
     """The pytest expression that selects the tests of a tier."""
+    if tier.name == "deep":
+        return "deep or sized"
     return tier.name if tier != QUICK else f"not ({' or '.join(other.name for other in TIERS if other != QUICK)})"
 
 
@@ -61,12 +64,13 @@ def run(tier: Tier, jobs: int, reports: Path | None) -> Result:
     command = [sys.executable, "-m", "pytest", "-m", marks(tier), "--durations=10", "--durations-min=1"]
     at_a_time = min(jobs, tier.jobs_max)
     spread = ["-n", str(at_a_time), "--dist", "loadfile", "--no-loadscope-reorder"] if at_a_time > 1 else []
-    code = subprocess.run([*command, *spread, *_junit(reports, tier.name)], check=False).returncode
+    environment = {**os.environ, "TEST_SIZE": "small" if tier == QUICK else "full"}
+    code = subprocess.run([*command, *spread, *_junit(reports, tier.name)], env=environment, check=False).returncode
     if code != FAILED:
         return "FAILED" if code else "passed"
     print(f"\n{tier.name}: once more what failed, alone", flush=True)
     again = [*command, "--last-failed", "-rA", "--show-capture=no", *_junit(reports, f"{tier.name}-again")]
-    return "FAILED" if subprocess.run(again, check=False).returncode else "unstable"
+    return "FAILED" if subprocess.run(again, env=environment, check=False).returncode else "unstable"
 
 
 def _junit(reports: Path | None, name: str) -> list[str]:

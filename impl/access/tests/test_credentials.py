@@ -113,7 +113,7 @@ def test_a_file_that_is_not_there_or_much_too_long_is_refused(tmp_path: Path) ->
         read(tmp_path, "#" * (FILE_BYTES_MAX + 1))
 
 
-@settings(deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])
 @given(st.binary(max_size=200) | st.text(alphabet="keys:-[]{}!&*?|>' \n\tsecret0.", max_size=60).map(str.encode))
 def test_whatever_the_file_holds_nothing_but_a_configuration_error_is_raised(tmp_path: Path, content: bytes) -> None:
     file = tmp_path / "credentials.yaml"

@@ -40,7 +40,9 @@ def small_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
 lives = st.lists(st.lists(st.integers(0, 60), min_size=1, max_size=8), min_size=1, max_size=4)
 
 
-@settings(max_examples=300, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(
+    max_examples=300, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
+)
 @given(lives)
 def test_a_round_is_dealt_out_once_and_only_after_it_was_reserved(lives: list[list[int]]) -> None:
     store = Reserving()
@@ -64,7 +66,9 @@ def test_a_round_is_dealt_out_once_and_only_after_it_was_reserved(lives: list[li
     assert len(set(dealt)) == len(dealt)
 
 
-@settings(max_examples=200, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(
+    max_examples=200, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
+)
 @given(st.lists(st.tuples(st.integers(1, 3), lives), min_size=1, max_size=4))
 def test_no_two_lives_of_a_node_share_a_ballot_though_each_begins_on_an_empty_disk_and_climbs_above_others(
     begun: list[tuple[int, list[list[int]]]],

@@ -205,5 +205,5 @@ class AcceptorMachine(RuleBasedStateMachine):
         self.disk = msgspec.msgpack.encode(step.register)
 
 
-def test_an_acceptor_follows_its_table_and_keeps_its_promises() -> None:
-    walk(AcceptorMachine, examples=250, steps=40)
+def test_an_acceptor_follows_its_table_and_keeps_its_promises(is_small: bool) -> None:
+    walk(AcceptorMachine, examples=50 if is_small else 250, steps=40)

@@ -133,8 +133,8 @@ class PlacementMachine(RuleBasedStateMachine):
         assert self.placing(halved, self.factor, SLOTS) == self.table
 
 
-def test_a_cluster_that_changes_keeps_its_replicas_and_moves_no_more_than_it_must() -> None:
-    walk(PlacementMachine, examples=60, steps=40)
+def test_a_cluster_that_changes_keeps_its_replicas_and_moves_no_more_than_it_must(is_small: bool) -> None:
+    walk(PlacementMachine, examples=12 if is_small else 60, steps=40)
 
 
 # -- placements that are wrong in one way each, and must be noticed

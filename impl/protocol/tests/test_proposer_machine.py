@@ -158,5 +158,5 @@ class ProposerMachine(RuleBasedStateMachine):
         return multiple(*self.cluster.in_flight())
 
 
-def test_coordinators_agree_on_one_chain_of_writes_whatever_the_network_does() -> None:
-    walk(ProposerMachine, examples=300, steps=50)
+def test_coordinators_agree_on_one_chain_of_writes_whatever_the_network_does(is_small: bool) -> None:
+    walk(ProposerMachine, examples=60 if is_small else 300, steps=50)

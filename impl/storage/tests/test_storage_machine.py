@@ -321,5 +321,5 @@ class StorageMachine(RuleBasedStateMachine):
             self.kept_parts.is_whole[key] = True
 
 
-def test_what_was_acknowledged_is_there_whatever_happens_to_process_and_disk() -> None:
-    walk(StorageMachine, examples=80, steps=40)
+def test_what_was_acknowledged_is_there_whatever_happens_to_process_and_disk(is_small: bool) -> None:
+    walk(StorageMachine, examples=16 if is_small else 80, steps=40)
