@@ -14,7 +14,8 @@ SHAPES = {"one": (1, ()), "one-tornado": (1, ("--no-direct-path",)), "three": (3
 LARGE = random.Random(1).randbytes(9 * 1024 * 1024 + 17)
 
 
-@pytest.fixture(scope="module", params=SHAPES)
+# "three" takes the direct path too, so the quick tier has both paths and both sizes without "one".
+@pytest.fixture(scope="module", params=[pytest.param("one", marks=pytest.mark.deep), "one-tornado", "three"])
 def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[S3Nodes]:
     count, options = SHAPES[request.param]
     with running(cluster(tmp_path_factory.mktemp(request.param), count, *options)) as started:

@@ -19,6 +19,8 @@ from tracegen.mutants.option import Broken
 SPEC: Final = Path(__file__).resolve().parent.parent / "spec" / "tla"
 MODULE: Final = "RegisterWalk"
 LENGTH: Final = 60
+SHORT_COUNT_MAX: Final = 100
+"""So few walks end before Java's full compiler has paid off."""
 SHOWN_MAX: Final = 10
 TOGETHER: Final = 500
 """How many behaviours are replayed in one call."""
@@ -45,6 +47,7 @@ def walk(tool: Tool, count: int, seed: int) -> Iterator[list[PrintedStep]]:
             SPEC / f"{MODULE}.cfg",
             workers=1,
             heap_mb=1024,
+            is_short=count <= SHORT_COUNT_MAX,
             timeout_s=None,
             walks=Walks(count, LENGTH, seed),
         )

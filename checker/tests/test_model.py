@@ -83,7 +83,11 @@ def test_a_broken_twin_of_the_register_is_refuted(name: str) -> None:
     assert (result.fault, result.cannot) == (None, None)
 
 
-@pytest.mark.parametrize("twin", BUCKET.twins, ids=lambda twin: twin.name)
+@pytest.mark.parametrize(
+    "twin",
+    [*BUCKET.twins[:2], *(pytest.param(twin, marks=pytest.mark.deep) for twin in BUCKET.twins[2:])],
+    ids=lambda twin: twin.name,
+)
 def test_a_broken_twin_of_the_bucket_is_refuted(twin: model.Twin) -> None:
     result = model.check_twin(tlc.locate(), BUCKET.model(twin.model), twin, workers=1, timeout_s=120)
     assert (result.fault, result.cannot) == (None, None)

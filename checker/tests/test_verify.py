@@ -90,6 +90,7 @@ def test_in_a_condition_for_all_those_that_fail_are_shown(lock: LockRun) -> None
     assert false == [("\\A i \\in DOMAIN fences : fences[i] = fence", "(1: 15)", "(1: 25)")]
 
 
+@pytest.mark.deep
 def test_all_refused_traces_are_listed_and_those_beside_them_accepted(lock: LockRun) -> None:
     for number in range(21):
         lock.turns(2, f"door {number:02}", step=10 if number % 3 else 0)

@@ -8,8 +8,8 @@ from tracegen.behaviours import PrintedStep, read, walk
 
 
 @pytest.fixture(scope="module")
-def behaviours() -> list[list[PrintedStep]]:
-    return list(walk(locate(), 300, 1))
+def behaviours(is_small: bool) -> list[list[PrintedStep]]:
+    return list(walk(locate(), 30 if is_small else 300, 1))
 
 
 def follow_all(behaviours: list[list[PrintedStep]], *mutants: str) -> list[str]:

@@ -136,6 +136,7 @@ def test_a_store_that_does_not_answer_gets_no_verdict() -> None:
     assert (code, output) == (2, "")
 
 
+@pytest.mark.deep
 def test_an_application_asks_only_for_what_it_needs() -> None:
     with serving("uploads-aborted") as (url, _):
         assert certify(url, "--for", "slatedb")[0] == 0

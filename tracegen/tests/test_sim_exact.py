@@ -26,7 +26,7 @@ def of_every_kind(seed: int, root: Path) -> RunPlaces:
     return places
 
 
-@pytest.mark.parametrize("seed", range(1, 5))
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.deep) for seed in (2, 3, 4))])
 def test_a_write_that_was_not_sent_is_in_no_trace(seed: int, tmp_path: Path) -> None:
     places = of_every_kind(seed, tmp_path)
     history = [json.loads(line) for line in places.history.read_text().splitlines()]

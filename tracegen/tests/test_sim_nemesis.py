@@ -53,9 +53,10 @@ def simulated(root: Path, *faults: FaultSpec, seed: int = 1) -> RunReport:
 
 
 @pytest.mark.parametrize("nemesis", [kind for kind in NEMESES if kind not in (*ARCHIVE_NEMESES, *CONTAINER_NEMESES)])
-def test_each_fault_bites_and_the_cluster_outlives_it(nemesis: str, tmp_path: Path) -> None:
+def test_each_fault_bites_and_the_cluster_outlives_it(nemesis: str, tmp_path: Path, is_small: bool) -> None:
     fault = ONE_FAULT.get(nemesis, FaultSpec(nemesis, at_s=0.4, for_s=1.0, target="n2"))
-    report = simulated(tmp_path / "run", fault)
+    scenario = replace(scenario_of(fault), workload=replace(LOAD, think_ms=70) if is_small else LOAD)
+    report = simulate(scenario, 1, RunPlaces(tmp_path / "run"))
     assert report.inadequate == [] and report.problems == []
     assert report.backend == "sim" and report.operations["ok"] > 100
 
@@ -84,6 +85,7 @@ def test_events_that_rot_before_they_are_in_the_trace_accuse_nobody(tmp_path: Pa
     assert len(lives) == 1
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("node", ["n1", "n2", "n3", "n4", "n5"])
 def test_a_node_that_is_no_replica_reports_a_lost_disk_too(node: str, tmp_path: Path) -> None:
     """The only path is in the only slot, which has replicas on three of the five nodes."""
@@ -144,6 +146,7 @@ def test_a_simulation_refuses_what_takes_a_kernel(nemesis: str) -> None:
         check_backend("sim", scenario)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("shape", ["bridge", "ring"])
 def test_a_partition_may_have_the_shape_of_a_bridge_or_of_a_ring(shape: str, tmp_path: Path) -> None:
     target = "all" if shape == "ring" else "n3"

@@ -49,7 +49,8 @@ def digests_of_another(first: int, last: int, room: Path, hash_seed: str) -> lis
 @pytest.mark.parametrize(
     ("first", "last"), [QUICK, *(pytest.param(*seeds, marks=pytest.mark.simulations) for seeds in DEEP)]
 )
-def test_a_seed_makes_the_same_run_again(first: int, last: int, tmp_path: Path) -> None:
+def test_a_seed_makes_the_same_run_again(first: int, last: int, tmp_path: Path, is_small: bool) -> None:
+    last = first if is_small else last
     once = digests(first, last, tmp_path / "once")
     assert len(set(once)) == len(once)
     assert digests(first, last, tmp_path / "again") == once

@@ -26,10 +26,11 @@ def invoke(*arguments: str) -> tuple[int, str, str]:
     return result.exit_code, result.stdout, result.stderr
 
 
-def test_honest_seeds_have_no_finding_and_leave_nothing_behind(tmp_path: Path) -> None:
-    code, text, _ = invoke("--seeds", "1..6", "--jobs", "1", "--tlc-every", "0", "--keep", str(tmp_path / "sim"))
+def test_honest_seeds_have_no_finding_and_leave_nothing_behind(tmp_path: Path, is_small: bool) -> None:
+    last = 2 if is_small else 6
+    code, text, _ = invoke("--seeds", f"1..{last}", "--jobs", "1", "--tlc-every", "0", "--keep", str(tmp_path / "sim"))
     assert code == 0, text
-    assert "runs        6 in" in text and "failures    0" in text
+    assert f"runs        {last} in" in text and "failures    0" in text
     assert not (tmp_path / "sim").exists()
 
 

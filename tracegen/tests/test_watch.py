@@ -25,10 +25,10 @@ EVENTS_MAX = 120
 
 
 @pytest.fixture(scope="module")
-def runs(tmp_path_factory: pytest.TempPathFactory) -> list[RunPlaces]:
-    """Three simulated runs with kills, restarts and a partition."""
+def runs(tmp_path_factory: pytest.TempPathFactory, is_small: bool) -> list[RunPlaces]:
+    """Simulated runs with kills, restarts and a partition."""
     made = []
-    for name in ("rolling-restarts", "kill-one", "minority-partition"):
+    for name in ("rolling-restarts", "kill-one", "minority-partition")[: 1 if is_small else None]:
         scenario = scenarios.find(name)
         places = RunPlaces(tmp_path_factory.mktemp(name))
         simulate(replace(scenario, workload=replace(scenario.workload, think_ms=40.0)), 5, places)
