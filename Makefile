@@ -58,7 +58,7 @@ honest: .venv/.ready  ## the same with 10,000, of which none may accuse the hone
 hunt: .venv/.ready  ## how soon the swarm finds each deliberate bug: a table
 	$(BIN)/tracegen mutants --backend sim --seeds 1..200 --jobs $(JOBS)
 
-weaken: .venv/.ready  ## weaken each condition of the spec in turn: a trace or a model must notice (an hour)
+weaken: .venv/.ready  ## weaken each condition of the spec in turn: a trace or a model must notice (10 minutes of CPU)
 	$(BIN)/python -m integration.corpus runs/corpus
 	$(BIN)/checker weaken runs/corpus --jobs $(JOBS)
 

@@ -2,6 +2,7 @@
 
     <specs>/logs/<spec>/<model>.log            one log a model
     <specs>/logs/<spec>/twins/<twin>.log       and one a twin
+    <specs>/logs/<spec>.weaken.log             the last complete run of `checker weaken`, all YAML
     <specs>/RESULTS.md                         the tables
 
 A log begins with what was run, as YAML up to a line `---`. What follows are TLC's own messages; the tables take the
@@ -21,9 +22,11 @@ import yaml
 from checker import tla_source, tlc
 from checker.errors import CannotCheck
 from checker.model import Model, ModelResult, Suite, Twin, TwinResult, read_suite
+from checker.weaken import NO_VERDICT, Report
 
 LOGS: Final = "logs"
 TWINS: Final = "twins"
+WEAKEN_LOG: Final = ".weaken.log"
 PAGE: Final = "RESULTS.md"
 WIDTH: Final = 100
 _DEPTH = re.compile(r"depth of the complete state graph search is (\d+)")
@@ -61,6 +64,21 @@ class Log(msgspec.Struct, frozen=True):
     distinct: int
     generated: int
     depth: int | None
+
+
+class WeakenLog(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A run of `checker weaken` over all weakenings: the size of its corpus, the models it had, and what it found."""
+
+    command: str
+    traces: int
+    events: int
+    model_states_max: int
+    models: list[str]
+    seconds: int
+    cpu_seconds: int
+    report: Report
+    modules: str = ""
+    machine: str = ""
 
 
 # -- keeping ----------------------------------------------------------------------------------------------------------
@@ -126,6 +144,15 @@ class LogWriter:
             machine=self._machine,
             promises=promises(model, check),
         )
+
+
+def keep_weaken_log(specs: Path, spec: str, log: WeakenLog) -> None:
+    """Write the log, in place of an earlier one, and the page."""
+    fields = msgspec.to_builtins(msgspec.structs.replace(log, modules=_tree(specs), machine=_machine()))
+    (specs / LOGS).mkdir(exist_ok=True)
+    text = yaml.safe_dump(fields, sort_keys=False, width=WIDTH, allow_unicode=True)
+    (specs / LOGS / f"{spec}{WEAKEN_LOG}").write_text(text, encoding="utf-8")
+    (specs / PAGE).write_text(results_page(specs), encoding="utf-8")
 
 
 def _tree(specs: Path) -> str:
@@ -215,6 +242,9 @@ def _page(specs: Path) -> Iterator[str]:
         yield from _models(models)
         yield from _twins(twins)
         yield from _missing(read_suite(folder.name, specs), [*models, *twins])
+    for path in sorted((specs / LOGS).glob(f"*{WEAKEN_LOG}")):
+        yield f"\n## {path.name.removesuffix(WEAKEN_LOG).capitalize()}, with one condition removed\n"
+        yield from _weakenings(path)
 
 
 def _logs(folder: Path) -> list[Log]:
@@ -257,6 +287,28 @@ def _twins(logs: Iterable[Log]) -> Iterator[str]:
             f"| {log.run.twin} | {log.run.about} | {log.run.model} | `{log.run.breaks}` | {log.distinct:,} "
             f"| {log.run.cpu_seconds:,.0f} | {log.run.result} |"
         )
+
+
+def _weakenings(path: Path) -> Iterator[str]:
+    try:
+        log = msgspec.convert(yaml.safe_load(path.read_text(encoding="utf-8")), WeakenLog)
+    except (yaml.YAMLError, msgspec.ValidationError) as error:
+        raise CannotCheck(f"{path}: {error}; delete it, and run `checker weaken` again with --keep-log") from error
+    judged, killed = log.report.judged, log.report.killed
+    by_corpus = sum(bool(one.corpus) for one in judged)
+    undefined = sum(one.corpus.startswith(NO_VERDICT) for one in judged)
+    yield f"`{log.command}` wrote `{LOGS}/{path.name}`."
+    yield f"The corpus had {log.traces:,} traces with {log.events:,} events. What it missed was tried on the models of"
+    yield f"at most {log.model_states_max:,} states ({', '.join(log.models) or 'none'}), and on no larger one.\n"
+    yield "| weakenings | change a verdict | make a replay fail | change a model | survive | faults | s of CPU | s |"
+    yield "|--:|--:|--:|--:|--:|--:|--:|--:|"
+    yield (
+        f"| {len(judged)} | {by_corpus - undefined} | {undefined} | {killed - by_corpus} | {len(judged) - killed} "
+        f"| {len(log.report.faults)} | {log.cpu_seconds:,} | {log.seconds:,} |"
+    )
+    if killed < len(judged):
+        yield "\nA survivor is a fault unless `twins/survivors.toml` explains it:\n"
+        yield from (f"- `{one.name}`" for one in judged if not one.killed)
 
 
 def _missing(suite: Suite, logs: Iterable[Log]) -> Iterator[str]:

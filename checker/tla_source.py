@@ -7,7 +7,7 @@ serves explanations.
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -34,7 +34,7 @@ _QUANTIFIED = re.compile(r"^\\A\s+(\w+)\s+\\in\s+([^:]+?)\s*:\s*(.*)$", re.DOTAL
 class Definition:
     """`name(parameters) == body`. `conjuncts` are the texts of its flat list, empty if its body is not one.
 
-    `lines` has the lines of its module, counted from 0, that each conjunct occupies.
+    `lines` has the lines of its module, counted from 0, that each conjunct occupies. `words` are all names in its body.
     """
 
     name: str
@@ -43,6 +43,7 @@ class Definition:
     is_action: bool
     module: str
     lines: tuple[range, ...]
+    words: frozenset[str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +53,16 @@ class Source:
     definitions: Mapping[str, Definition]
     variables: tuple[str, ...]
     modules: frozenset[str]
+
+    def used_by(self, names: Iterable[str]) -> frozenset[str]:
+        """The definitions among these names, and all that they mention, directly or through others."""
+        used: set[str] = set()
+        waiting = self.definitions.keys() & names
+        while waiting:
+            name = waiting.pop()
+            used.add(name)
+            waiting |= (self.definitions.keys() & self.definitions[name].words) - used
+        return frozenset(used)
 
 
 def read(folder: Path, module: str) -> Source:
@@ -116,6 +127,7 @@ def _definitions(text: str, module: str) -> Iterator[Definition]:
             has_prime(body),
             module,
             tuple(range(first + lines.start, first + lines.stop) for _, lines in conjuncts),
+            frozenset(re.findall(r"\w+", body)),
         )
 
 

@@ -5,8 +5,11 @@ If nothing would notice that a condition is gone, the checker is no evidence for
 is violated or has a different number of states. Survivors must be explained in twins/survivors.toml. Only TLC's verdict
 counts: traces that the rules on causes refuse as well must be refused by the replay without them.
 
-Parsing the traces is the main cost, so one TLC replays the corpus with many weakenings, each with its own initial
-states. A weakening that makes TLC fail leaves no verdict, which counts as noticed; the others are run again without it.
+One TLC tries many weakenings, each with its own initial states. A weakening that makes TLC fail leaves no verdict,
+which counts as noticed; the others are run again without it.
+
+To save time, a weakening is tried only on the traces and models that use its operator, and only on small models.
+Whatever is left out can add a survivor, but never hide one.
 """
 
 import re
@@ -14,10 +17,10 @@ import shutil
 import tempfile
 import threading
 import tomllib
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from itertools import chain
+from itertools import accumulate
 from pathlib import Path
 from typing import Final
 
@@ -35,9 +38,16 @@ from checker.trace_data import data_module
 from checker.weakenings import Weakening, switched, weakened
 
 KILLED_SHARE_MIN: Final = 0.95
-STATES_MAX: Final = 500_000
-"""The most states for one TLC, which limits how many weakenings it takes for a corpus of a given size."""
+STATES_MAX: Final = 50_000
+"""One TLC takes weakenings until they have this many events to replay. If it fails under one, all that is repeated."""
 
+FIRST_EVENTS: Final = 1_000
+"""A weakening is first tried on its shortest traces, up to this many events; on the others only if it survives."""
+
+MODEL_STATES_MAX: Final = 20_000
+"""The default for the largest model to try: each survivor costs a complete search of each model."""
+
+NO_VERDICT: Final = "no verdict: "
 HEAP_MB: Final = 2048
 SWITCH: Final = "weakened"
 SWITCH_MODULE: Final = "WeakenedSwitch"
@@ -119,94 +129,134 @@ def read_survivors(path: Path) -> list[Survivor]:
 # -- the corpus -------------------------------------------------------------------------------------------------------
 
 
+Trials = Mapping[Weakening, Sequence[int]]
+"""Weakenings, each with the keys of the traces to try it on."""
+
+
 class Corpus:
     """The traces of a run as TLC gets them. A trace that the spec refuses is cut after the refused event.
 
     So no later event can refuse it in place of the condition that was removed.
     """
 
-    def __init__(self, tool: tlc.Tool, manifest: Manifest, run: Path, folder: Path, timeout_s: float) -> None:
+    def __init__(self, tool: tlc.Tool, manifest: Manifest, run: Path, timeout_s: float) -> None:
         self._tool = tool
         self._manifest = manifest
-        self._folder = folder
         self._timeout_s = timeout_s
-        traces = load(run, manifest)
-        self._packer = Packer(manifest, traces)
+        self._traces = load(run, manifest)
         self._behaviours = {
-            key: indices for key, indices in enumerate(by_key(traces, linear_extension(traces))) if len(indices)
+            key: indices for key, indices in enumerate(by_key(self._traces, linear_extension(self._traces))) if indices
         }
         if not self._behaviours:
             raise CannotCheck(f"{run}: there is no trace of {manifest.name} here")
-        self.names = [traces.keys[key] for key in self._behaviours]
+        source = tla_source.read(manifest.modules, manifest.trace_module)
+        self._operators = {
+            self._traces.kinds.index(name): source.used_by([kind.replay]) for name, kind in manifest.kinds.items()
+        }
+        self.names = {key: self._traces.keys[key] for key in self._behaviours}
         self.accepted = self._cut()
-        self.events = sum(map(len, self._behaviours.values()))
+        self.events = self._events(self._behaviours)
 
     def _cut(self) -> frozenset[int]:
-        """Cut each refused trace after the refused event; return the numbers, from 1, of the accepted traces."""
-        self._write()
-        cursors = self._reached({}, every_state=True)
+        """Cut each refused trace after the refused event; return the keys of the accepted traces."""
+        cursors = self._reached({}, {HONEST: list(self._behaviours)}, every_state=True)
         accepted = set()
-        for number, (key, indices) in enumerate(self._behaviours.items(), start=1):
-            last = max(cursors[HONEST, number])
+        for key, indices in self._behaviours.items():
+            last = max(cursors[HONEST, key])
             if last > len(indices):
-                accepted.add(number)
+                accepted.add(key)
             self._behaviours[key] = indices[:last]
-        self._write()
         return frozenset(accepted)
 
-    def _write(self) -> None:
-        packer = self._packer
-        packed = [packer.pack(key, own, packer.records(own)) for key, own in self._behaviours.items()]
-        with (self._folder / "TraceData.tla").open("w", encoding="utf-8") as file:
-            file.writelines(data_module(packer, packed))
-
-    @property
-    def group(self) -> int:
-        """How many weakenings one TLC takes."""
-        return max(1, STATES_MAX // self.events)
-
-    def judge(self, weakenings: Sequence[Weakening]) -> list[str]:
+    def judge(self, weakenings: Sequence[Weakening], pool: ThreadPoolExecutor | None = None) -> list[str]:
         """How the corpus notices each weakening: the verdict on one of its traces changes. Empty if none does."""
-        noticed = [""] * len(weakenings)
-        left = dict(enumerate(weakenings, start=HONEST + 1))
+        first, others = {}, {}
+        for weakening in weakenings:
+            keys = self._concerned(weakening)
+            count = sum(events <= FIRST_EVENTS for events in accumulate(len(self._behaviours[key]) for key in keys))
+            first[weakening], others[weakening] = keys[:count], keys[count:]
+        noticed = dict.fromkeys(weakenings, "")
+        for trials in (first, others):
+            groups = self._groups({one: keys for one, keys in trials.items() if keys and not noticed[one]})
+            for findings in pool.map(self._try, groups) if pool else map(self._try, groups):
+                noticed |= findings
+        return [noticed[weakening] for weakening in weakenings]
+
+    def _concerned(self, weakening: Weakening) -> list[int]:
+        """The traces on which a weakening can make a difference, shortest first.
+
+        An assignment matters wherever its operator is applied; a guard only where it may have refused an event.
+        """
+        kinds = {kind for kind, operators in self._operators.items() if weakening.operator in operators}
+        events = self._behaviours
+        if weakening.is_of_guard:
+            events = {key: indices[-1:] for key, indices in events.items() if key not in self.accepted}
+        keys = [key for key, indices in events.items() if any(self._traces.kind[index] in kinds for index in indices)]
+        return sorted(keys, key=lambda key: len(self._behaviours[key]))
+
+    def _events(self, keys: Iterable[int]) -> int:
+        return sum(len(self._behaviours[key]) for key in keys)
+
+    def _groups(self, trials: Trials) -> Iterator[Trials]:
+        group: dict[Weakening, Sequence[int]] = {}
+        for weakening, keys in trials.items():
+            group[weakening] = keys
+            if sum(map(self._events, group.values())) >= STATES_MAX:
+                yield group
+                group = {}
+        if group:
+            yield group
+
+    def _try(self, trials: Trials) -> dict[Weakening, str]:
+        noticed = {}
+        left = dict(enumerate(trials, start=HONEST + 1))
         while left:
             try:
-                reached = self._reached(left)
+                reached = self._reached(left, {switch: trials[weakening] for switch, weakening in left.items()})
             except _NoVerdict as failed:
-                noticed[failed.switch - HONEST - 1] = failed.finding
-                del left[failed.switch]
+                noticed[left.pop(failed.switch)] = failed.finding
                 continue
-            for switch in left:
-                noticed[switch - HONEST - 1] = self._difference({number for own, number in reached if own == switch})
+            for switch, weakening in left.items():
+                noticed[weakening] = self._difference(trials[weakening], {key for own, key in reached if own == switch})
             break
         return noticed
 
-    def _difference(self, accepted: set[int]) -> str:
+    def _difference(self, tried: Sequence[int], accepted: set[int]) -> str:
+        before = self.accepted.intersection(tried)
         differences = []
-        for verdict, numbers in (("accepts", accepted - self.accepted), ("refuses", self.accepted - accepted)):
-            if numbers:
-                more = f" and {len(numbers) - 1} more" if len(numbers) > 1 else ""
-                differences.append(f"{verdict} {self.names[min(numbers) - 1]!r}{more}")
+        for verdict, keys in (("accepts", accepted - before), ("refuses", before - accepted)):
+            if keys:
+                more = f" and {len(keys) - 1} more" if len(keys) > 1 else ""
+                differences.append(f"{verdict} {self.names[min(keys)]!r}{more}")
         return "; ".join(differences)
 
-    def _reached(
-        self, weakenings: dict[int, Weakening], *, every_state: bool = False
-    ) -> dict[tuple[int, int], list[int]]:
-        """(switch, number of a trace) -> the cursors reached: all of them, or only those past the trace's end.
+    def _write(self, folder: Path, keys: Sequence[int]) -> None:
+        packer = Packer(self._manifest, self._traces)
+        packed = [packer.pack(key, self._behaviours[key], packer.records(self._behaviours[key])) for key in keys]
+        with (folder / "TraceData.tla").open("w", encoding="utf-8") as file:
+            file.writelines(data_module(packer, packed))
 
-        Raises _NoVerdict if TLC fails under one of the weakenings.
+    def _reached(
+        self, weakenings: dict[int, Weakening], tried: Mapping[int, Sequence[int]], *, every_state: bool = False
+    ) -> dict[tuple[int, int], list[int]]:
+        """(switch, key of a trace) -> the cursors reached: all of them, or only those past the trace's end.
+
+        `tried` has the keys for each value of the switch. Raises _NoVerdict if TLC fails under one of the weakenings.
         """
+        keys = sorted({key for own in tried.values() for key in own})
+        number = {key: place for place, key in enumerate(keys, start=1)}
+        numbers = {switch: [number[key] for key in own] for switch, own in tried.items()}
         with tempfile.TemporaryDirectory(prefix="weaken-") as scratch:
             folder = Path(scratch)
-            _write_switched(folder, self._manifest, weakenings, every_state)
+            _write_switched(folder, self._manifest, weakenings, numbers, every_state)
+            self._write(folder, keys)
             outcome = tlc.run(
                 self._tool,
                 folder / f"{MODULE}.tla",
                 folder / f"{MODULE}.cfg",
                 heap_mb=HEAP_MB,
-                is_short=len(weakenings) <= 1,
+                is_short=sum(map(self._events, tried.values())) <= tlc.SHORT_STATES_MAX,
                 timeout_s=self._timeout_s,
-                libraries=[self._folder],
             )
         if outcome.error is not None:
             found = _SWITCHED.search(outcome.behaviour[-1]) if outcome.behaviour else None
@@ -216,7 +266,7 @@ class Corpus:
         reached: dict[tuple[int, int], list[int]] = {}
         for line in outcome.printed:
             if match := _REACHED.match(line):
-                reached.setdefault((int(match[1]), int(match[2])), []).append(int(match[3]))
+                reached.setdefault((int(match[1]), keys[int(match[2]) - 1]), []).append(int(match[3]))
         return reached
 
 
@@ -226,11 +276,13 @@ class _NoVerdict(Exception):
     def __init__(self, switch: int, finding: str) -> None:
         super().__init__(finding)
         self.switch = switch
-        self.finding = f"no verdict: {finding}"
+        self.finding = NO_VERDICT + finding
 
 
-def _write_switched(folder: Path, manifest: Manifest, weakenings: dict[int, Weakening], every_state: bool) -> None:
-    """Write the spec with a switch that selects a weakening, and a trace module that tries all of its values."""
+def _write_switched(
+    folder: Path, manifest: Manifest, weakenings: dict[int, Weakening], traces: dict[int, list[int]], every_state: bool
+) -> None:
+    """Write the spec with a switch that selects a weakening, and a trace module that tries each on its traces."""
     _copy_modules(manifest.modules, folder)
     by_module: dict[str, list[tuple[int, Weakening]]] = {}
     for number, weakening in weakenings.items():
@@ -242,11 +294,15 @@ def _write_switched(folder: Path, manifest: Manifest, weakenings: dict[int, Weak
     config = dict(sections(manifest.trace_config.read_text(encoding="utf-8")))
     init, step = _init_and_next(manifest, config)
     view = config.get("VIEW", "").strip()
-    values = ", ".join(map(str, weakenings or [HONEST]))
+    trials = "".join(
+        f"\n    \\/ trace \\in {{{', '.join(map(str, numbers))}}} /\\ {SWITCH} = {switch}"
+        for switch, numbers in traces.items()
+    )
     skipped = "FALSE" if every_state else "cursor <= Len(Traces[trace])"
     (folder / f"{MODULE}.tla").write_text(
         f"---- MODULE {MODULE} ----\nEXTENDS {manifest.trace_module}, {SWITCH_MODULE}\n"
-        f"SwitchedInit == {init} /\\ {SWITCH} \\in {{{values}}}\n"
+        f"SwitchedTrials =={trials}\n"
+        f"SwitchedInit == {init} /\\ SwitchedTrials\n"
         f"SwitchedNext == {step} /\\ UNCHANGED {SWITCH}\n"
         f"SwitchedReached == {skipped} \\/ PrintT(<<{SWITCH}, trace, cursor>>)\n"
         + (f"SwitchedView == <<{SWITCH}, {view}>>\n" if view else "")
@@ -283,18 +339,15 @@ class ModelJudge:
 
     def __init__(self, tool: tlc.Tool, models: Sequence[Model], timeout_s: float) -> None:
         self._tool = tool
-        self._models = [
-            (model, tla_source.read(model.module.parent, model.module.stem).modules, threading.Lock())
-            for model in models
-        ]
+        self._models = [(model, _operators(model), threading.Lock()) for model in models]
         self._timeout_s = timeout_s
         self._confirmed: set[str] = set()
 
     def judge(self, weakening: Weakening) -> tuple[str, str]:
         """How a model notices the weakening, and which models ran out of time; each may be empty."""
         undecided = []
-        for model, modules, lock in self._models:
-            if weakening.module not in modules:
+        for model, operators, lock in self._models:
+            if (weakening.module, weakening.operator) not in operators:
                 continue
             with lock:
                 if model.name not in self._confirmed:
@@ -334,7 +387,7 @@ class ModelJudge:
             return "", ""
         if not outcome.behaviour:
             raise CannotCheck(f"{weakening.name}: that is no spec: {outcome.error}")
-        return "no verdict: " + outcome.error.partition("\n")[0], ""
+        return NO_VERDICT + outcome.error.partition("\n")[0], ""
 
     def _check(self, model: Model, folder: Path) -> tlc.Outcome:
         return tlc.run(
@@ -345,6 +398,14 @@ class ModelJudge:
             is_short=model.is_short,
             timeout_s=self._timeout_s,
         )
+
+
+def _operators(model: Model) -> set[tuple[str, str]]:
+    """The definitions that a model's steps use, each as (module, name)."""
+    source = tla_source.read(model.module.parent, model.module.stem)
+    config = sections(model.config.read_text(encoding="utf-8"))
+    names = [body.strip() for keyword, body in config if keyword in ("SPECIFICATION", "NEXT")]
+    return {(source.definitions[name].module, name) for name in source.used_by(names)}
 
 
 def _copy_modules(modules: Path, folder: Path) -> None:
@@ -370,9 +431,9 @@ class Judges:
         with ThreadPoolExecutor(self.jobs) as pool:
             try:
                 for corpus in self.corpora:
-                    groups = list(_groups([n for n, one in enumerate(judged) if not one.corpus], corpus.group))
-                    noticed = pool.map(corpus.judge, [[weakenings[n] for n in group] for group in groups])
-                    for number, finding in zip(chain(*groups), chain.from_iterable(noticed), strict=True):
+                    left = [number for number, one in enumerate(judged) if not one.corpus]
+                    noticed = corpus.judge([weakenings[number] for number in left], pool)
+                    for number, finding in zip(left, noticed, strict=True):
                         judged[number].corpus = finding
                 waiting = [number for number, one in enumerate(judged) if self.each or not one.killed]
                 for number, one in enumerate(judged):
@@ -387,11 +448,6 @@ class Judges:
                 tlc.stop_all()
                 raise
         return judged
-
-
-def _groups(numbers: Sequence[int], size: int) -> Iterator[Sequence[int]]:
-    for begin in range(0, len(numbers), size):
-        yield numbers[begin : begin + size]
 
 
 def report(

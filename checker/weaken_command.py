@@ -2,6 +2,7 @@
 
 import os
 import random
+import shlex
 import shutil
 import tempfile
 from contextlib import ExitStack
@@ -16,9 +17,10 @@ from checker import manifest as manifests
 from checker import tlc
 from checker.errors import CannotCheck
 from checker.manifest import Manifest
-from checker.model import find_models
+from checker.model import Model, find_models
+from checker.results import WeakenLog, keep_weaken_log
 from checker.terminal import Terminal, echo, echo_json
-from checker.weaken import Corpus, Judged, Judges, ModelJudge, Report, read_survivors, report
+from checker.weaken import MODEL_STATES_MAX, Corpus, Judged, Judges, ModelJudge, Report, read_survivors, report
 from checker.weakenings import Weakening, weakenings
 
 
@@ -35,8 +37,14 @@ def weaken_command(
     each: Annotated[
         bool, typer.Option("--each", help="Ask the models too about what the corpus has noticed: takes longer.")
     ] = False,
+    model_states: Annotated[
+        int, typer.Option(min=0, help="Try only the models with at most this many states.")
+    ] = MODEL_STATES_MAX,
     jobs: Annotated[int | None, typer.Option(min=1, help="TLCs at a time.", show_default="one a core")] = None,
     timeout_s: Annotated[float, typer.Option("--timeout", min=1, help="Seconds for each TLC, at most.")] = 300.0,
+    keep_log: Annotated[
+        bool, typer.Option("--keep-log", help="Keep the results in logs/ beside the manifest, and write RESULTS.md.")
+    ] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object and nothing else.")] = False,
     tlc_jar: Annotated[Path | None, typer.Option("--tlc-jar", help="The tla2tools.jar to use.")] = None,
 ) -> None:
@@ -45,7 +53,10 @@ def weaken_command(
     Example: checker weaken runs/corpus --only Accept
     """
     console = Terminal(stderr=as_json)
+    began = os.times()
     try:
+        if keep_log and (only or sample):
+            raise CannotCheck("--keep-log is for a run of all weakenings: leave out --only and --sample")
         with ExitStack() as stack:
             scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="weaken-")))
             spec = _snapshot(manifests.read(manifest or manifests.find()), scratch / "modules")
@@ -54,15 +65,10 @@ def weaken_command(
             tool = tlc.locate(tlc_jar)
             with console.status("the corpus, as the spec is …") as status:
                 corpora = []
-                for number, run in enumerate(runs):
-                    folder = scratch / str(number)
-                    folder.mkdir()
-                    corpora.append(Corpus(tool, spec, run, folder, timeout_s))
+                for run in runs:
+                    corpora.append(Corpus(tool, spec, run, timeout_s))
                     _print_corpus(console, run, corpora[-1])
-                has_models = any(spec.modules.glob("*MC.*.cfg"))
-                models = [
-                    model for model in (find_models(spec.name, spec.modules) if has_models else []) if not model.is_deep
-                ]
+                models = _models(spec, model_states)
                 judges = Judges(corpora, ModelJudge(tool, models, timeout_s), each, jobs or os.cpu_count() or 1)
                 left = iter(range(len(chosen), -1, -1))
 
@@ -74,6 +80,21 @@ def weaken_command(
                 judged = judges.judge(chosen, seen)
         survivors = read_survivors(spec.path.parent / "twins" / "survivors.toml")
         result = report(judged, chosen, survivors, whole=len(chosen) == len(every))
+        if keep_log:
+            ended = os.times()
+            options = [*(["--manifest", manifest] if manifest else []), *(["--each"] if each else [])]
+            words = [*runs, *options, "--model-states", model_states, "--jobs", judges.jobs]
+            log = WeakenLog(
+                command=f"checker weaken {shlex.join(map(str, words))} --keep-log",
+                traces=sum(len(corpus.names) for corpus in corpora),
+                events=sum(corpus.events for corpus in corpora),
+                model_states_max=model_states,
+                models=[model.name for model in models],
+                seconds=round(ended.elapsed - began.elapsed),
+                cpu_seconds=round(_cpu_seconds(ended) - _cpu_seconds(began)),
+                report=result,
+            )
+            keep_weaken_log(spec.path.parent, spec.name, log)
     except CannotCheck as error:
         echo(f"could not check: {error}", err=True)
         raise typer.Exit(2) from None
@@ -84,10 +105,19 @@ def weaken_command(
     raise typer.Exit(result.exit_code)
 
 
+def _cpu_seconds(times: os.times_result) -> float:
+    return times.user + times.system + times.children_user + times.children_system
+
+
 def _snapshot(manifest: Manifest, folder: Path) -> Manifest:
     """The manifest with a copy of its modules, so that edits during a run of several minutes do not affect it."""
     shutil.copytree(manifest.modules, folder)
     return replace(manifest, modules=folder)
+
+
+def _models(spec: Manifest, states_max: int) -> list[Model]:
+    every = find_models(spec.name, spec.modules) if any(spec.modules.glob("*MC.*.cfg")) else []
+    return [model for model in every if (model.states or 0) <= states_max]
 
 
 def _chosen(every: list[Weakening], only: list[str] | None, sample: int | None, seed: int) -> list[Weakening]:

@@ -42,6 +42,10 @@ class Weakening:
     """The lines of the module that the conjunct occupies, from 0."""
 
     @property
+    def is_of_guard(self) -> bool:
+        return self.instead == "TRUE"
+
+    @property
     def name(self) -> str:
         where = "" if self.part == self.conjunct else f" in {self.conjunct}"
         return f"{self.operator}: {self.instead} instead of {self.part}{where}"

@@ -5,7 +5,6 @@ The stories are written by hand (stories.py). Corrupted copies of them are among
 """
 
 import json
-import tempfile
 from pathlib import Path
 
 from checker import tlc
@@ -44,10 +43,9 @@ def test_each_forged_story_is_refused_for_one_condition_only(tmp_path: Path) -> 
     every = weakenings(MANIFEST)
     against = [one for each in forged for one in every if (one.operator, one.part) == (each.operator, each.part)]
     assert len(against) == len(forged)
-    with tempfile.TemporaryDirectory(dir=tmp_path) as scratch:
-        corpus = Corpus(tlc.locate(), MANIFEST, run, Path(scratch), TIMEOUT_S)
-        assert not corpus.accepted
-        noticed = corpus.judge(against)
+    corpus = Corpus(tlc.locate(), MANIFEST, run, TIMEOUT_S)
+    assert not corpus.accepted
+    noticed = corpus.judge(against)
     wrong = [
         f"{each.name}: {finding or 'nothing'}"
         for each, finding in zip(forged, noticed, strict=True)

@@ -4,7 +4,6 @@ Testing all of them, with the whole corpus and the models, takes long: `make wea
 conditions that the forgeries are for, and check that explained survivors exist in the spec.
 """
 
-import tempfile
 from pathlib import Path
 
 import pytest
@@ -33,10 +32,9 @@ def test_each_forgery_is_refused_for_one_condition_only(forged: list[Forgery], t
     every = weakenings(MANIFEST)
     against = [one for each in forged for one in every if (one.operator, one.part) == (each.operator, each.part)]
     assert len(against) == len(forged)
-    with tempfile.TemporaryDirectory(dir=tmp_path) as scratch:
-        corpus = Corpus(tlc.locate(), MANIFEST, run, Path(scratch), TIMEOUT_S)
-        assert not corpus.accepted
-        noticed = corpus.judge(against)
+    corpus = Corpus(tlc.locate(), MANIFEST, run, TIMEOUT_S)
+    assert not corpus.accepted
+    noticed = corpus.judge(against)
     assert noticed == [f"accepts {each.name!r}" for each in forged]
 
 

@@ -18,6 +18,12 @@ operator = "ReplayMake"
 part = "Make_by(e) = Param_by(trace)"
 why = "a lock is made once, and the parameter is what that event says"
 """
+MODEL = r"""---- MODULE LockMC ----
+EXTENDS Lock
+Step == \E f \in 1..4 : Take(1, f)
+Small == holder = Nobody /\ fence = 1 /\ [][Step]_<<holder, fence>>
+====
+"""
 KILLED = """
 [[survivor]]
 operator = "Give"
@@ -162,6 +168,33 @@ def test_a_weakening_under_which_tlc_fails_is_noticed_and_the_others_are_judged(
     assert result.exit_code == 1, result.output
     assert "the corpus no verdict: " in result.output
     assert "the corpus accepts 'given by another'" in result.output
+
+
+def test_the_longer_traces_are_tried_if_the_shortest_notice_nothing(
+    corpus: LockRun, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("checker.weaken.FIRST_EVENTS", 2)
+    assert "the corpus accepts 'stolen'" in weaken(corpus, "--only", "Take: TRUE instead of holder").output
+
+
+@pytest.mark.parametrize(("states_max", "finding"), [(4, "the model small: 5 states, not 4"), (3, "nothing notices")])
+def test_a_model_is_tried_unless_it_is_too_large(lock: LockRun, states_max: int, finding: str) -> None:
+    lock.turns(1)
+    lock.write()
+    (lock.manifest.parent / "LockMC.tla").write_text(MODEL)
+    (lock.manifest.parent / "LockMC.small.cfg").write_text("\\* distinct states: 4\nSPECIFICATION Small\n")
+    assert finding in weaken(lock, "--only", "f > fence", "--model-states", str(states_max)).output
+
+
+def test_the_page_of_results_has_the_figures_and_survivors_of_the_kept_run(corpus: LockRun) -> None:
+    weaken(corpus, "--keep-log")
+    page = (corpus.manifest.parent / "RESULTS.md").read_text()
+    assert "| 13 | 12 | 0 | 0 | 1 | 2 |" in page
+    assert SURVIVOR in page
+
+
+def test_a_run_of_some_weakenings_is_not_kept(corpus: LockRun) -> None:
+    assert weaken(corpus, "--keep-log", "--only", "Give").exit_code == 2
 
 
 def test_a_run_that_is_no_run_cannot_be_checked(lock: LockRun, tmp_path: Path) -> None:
