@@ -14,6 +14,8 @@ from typing import Final
 
 from integration.corruptions import SHORT, corpus
 from integration.forgeries import CLUSTER, forgeries
+from integration.healing_forgeries import healing_forgeries
+from integration.healing_stories import healing_stories
 from integration.judging import WITH_KILLS, Behaviour, behaviours, run_of_simulator, write
 from integration.stories import honest_stories
 from integration.tiering_forgeries import tiering_forgeries
@@ -29,7 +31,9 @@ def whole_corpus(folder: Path) -> Path:
     copies: list[tuple[str, Behaviour]] = []
     copies += [(f"honest {source.path}", source.copy()) for source in sources if len(source) <= SHORT]
     copies += [(f"{number:03} {each.name}", each.behaviour) for number, each in enumerate(corpus(sources))]
-    copies += [(each.name, each.behaviour) for each in (*forgeries(simulated), *tiering_forgeries())]
+    copies += [(f"honest {story.path}", story.behaviour()) for story in healing_stories()]
+    forged = (*forgeries(simulated), *tiering_forgeries(), *healing_forgeries())
+    copies += [(each.name, each.behaviour) for each in forged]
     return write(folder, copies, CLUSTER)
 
 

@@ -19,6 +19,7 @@ from checker import manifest as manifests
 from checker.load import COMMON_FIELDS, load
 from checker.manifest import Manifest
 from checker.order import linear_extension
+from checker.split import slot_of
 from tracegen import scenario as scenarios
 from tracegen.backend.sim.session import simulate
 from tracegen.places import RunPlaces
@@ -29,6 +30,7 @@ SCENARIO: Final = str(Path(__file__).parent / "corpus.toml")
 WITH_KILLS: Final = str(Path(__file__).parent / "corpus-with-kills.toml")
 ATTEMPTS: Final = 5
 LATER: Final = 1e7  # more than the number of events in a run
+SLOTS: Final = 2**31  # so many that each path has its own
 BIN: Final = Path(sys.executable).parent
 MANIFEST: Final[Manifest] = manifests.read(ROOT / "spec" / "register.toml")
 OF_A_LOST_DISK: Final = frozenset(("Lose", "Meet", "Gather", "Tell", "Rejoin", "Back"))
@@ -138,12 +140,19 @@ def write(folder: Path, copies: Iterable[tuple[str, Behaviour]], nodes: Sequence
         start = {"schema": 1, "cluster_id": "corpus", "nodes": list(nodes)}
         texts = [_line(node, incarnation, 1, "Start", start)]
         for seq, (_, _, path, entry) in enumerate(lines, start=2):
-            fields = {"path": path, "cause": [cause.id for cause in entry.causes], **_own(entry)}
+            fields = {**_about(path, entry.kind), "cause": [cause.id for cause in entry.causes], **_own(entry)}
             texts.append(_line(node, incarnation, seq, entry.kind, fields))
         texts.append(_line(node, incarnation, len(lines) + 2, "Stop", {}))
         (folder / "traces" / f"{node}.{incarnation}.ndjson").write_text("".join(texts))
     (folder / "history.ndjson").touch()
     return folder
+
+
+def _about(path: str, kind: str) -> Fields:
+    """The fields that make an event part of this path's behaviour, and of no other."""
+    if kind in MANIFEST.kinds and MANIFEST.kinds[kind].everywhere:
+        return {"slots": [slot_of(path, SLOTS)], "total_slots": SLOTS}
+    return {"path": path}
 
 
 def _own(entry: Entry) -> Fields:

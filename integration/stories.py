@@ -6,6 +6,7 @@ spec/tla/Tiering.tla defines the events. The register's part is as short as poss
 without a prepare.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -101,7 +102,7 @@ class Story:
         }
         write_id = change["write_id"]
         if self._round == 0:
-            proposal = self.add("n1", "Claim", **change, **_group(), **self._was("n1"))
+            proposal = self.add("n1", "Claim", **change, **group(), **self._was("n1"))
             self._accepted("n1", ballot, following, head)
             accepts = [proposal]
         else:
@@ -127,12 +128,15 @@ class Story:
         """Prepare again: after a restart, the coordinator no longer has its promises."""
         self._round += 1
         self._is_forgotten = False
-        ballot = [self._round, "n1"]
-        prepare = self.add("n1", "Prepare", ballot=ballot, **_group())
-        self._accepts = []
-        for node in NODES[:WRITE_QUORUM]:
-            self._accepts.append(self.add(node, "Promise", prepare, ballot=ballot, **self._was(node)))
+        prepare = self.add("n1", "Prepare", ballot=[self._round, "n1"], **group())
+        self._accepts = self.promise(prepare, NODES[:WRITE_QUORUM])
+
+    def promise(self, prepare: Entry, by: Sequence[str]) -> list[Entry]:
+        ballot = prepare.fields["ballot"]
+        promises = [self.add(node, "Promise", prepare, ballot=ballot, **self._was(node)) for node in by]
+        for node in by:
             self.nodes[node].promised = ballot
+        return promises
 
     def read(self, node: str) -> Entry:
         """A quorum read, which finds the newest head."""
@@ -146,7 +150,7 @@ class Story:
         counted = [report.node for report in reports]
         generation = self._head["generation"]
         fields = {"read": name, "counted": counted, "accepted": self._chosen, "generation": generation}
-        return self.add(node, "Read", *reports, **fields, **_group())
+        return self.add(node, "Read", *reports, **fields, **group())
 
     def collect(self, node: str, **instead: Any) -> Entry:
         """The node asks all replicas, and forgets the deleted path; their reports may be out of date by then."""
@@ -268,7 +272,8 @@ class Story:
         return {"was_archived": at.archived, "was_settled": at.settled}
 
 
-def _group() -> dict[str, Any]:
+def group() -> dict[str, Any]:
+    """The replica set, as fields of an event."""
     return {"replicas": list(NODES), "preferred": "n1", "write_quorum": WRITE_QUORUM}
 
 

@@ -9,10 +9,13 @@ from pathlib import Path
 import pytest
 
 from checker import tlc
+from checker.verify import Options, verify
 from checker.weaken import Corpus, read_survivors
 from checker.weakenings import weakenings
 from integration.corpus import SEED
 from integration.forgeries import CLUSTER, Forgery, forgeries
+from integration.healing_forgeries import healing_forgeries
+from integration.healing_stories import healing_stories
 from integration.judging import MANIFEST, WITH_KILLS, behaviours, run_of_simulator, write
 
 pytestmark = pytest.mark.deep
@@ -36,6 +39,29 @@ def test_each_forgery_is_refused_for_one_condition_only(forged: list[Forgery], t
     assert not corpus.accepted
     noticed = corpus.judge(against)
     assert noticed == [f"accepts {each.name!r}" for each in forged]
+
+
+def test_honest_stories_of_healing_are_accepted(tmp_path: Path) -> None:
+    run = write(tmp_path / "run", [(story.path, story.behaviour()) for story in healing_stories()], CLUSTER)
+    verdict = verify(run, Options())
+    assert ([refusal.text for refusal in verdict.refused], verdict.reasons, verdict.status) == ([], [], "accepted")
+
+
+def test_each_forged_story_of_healing_is_refused_at_its_end_for_its_condition(tmp_path: Path) -> None:
+    forged = healing_forgeries()
+    run = write(tmp_path / "run", [(each.name, each.behaviour) for each in forged], CLUSTER)
+    every = weakenings(MANIFEST)
+    against = [
+        one for each in forged for one in every if one.operator == each.operator and one.part.startswith(each.part)
+    ]
+    corpus = Corpus(tlc.locate(), MANIFEST, run, TIMEOUT_S)
+    assert not corpus.accepted
+    noticed = zip(forged, corpus.judge(against), strict=True)
+    others = {each.name: finding.partition(":")[0] for each, finding in noticed if finding != f"accepts {each.name!r}"}
+    # Without these three conditions, the ones after them are undefined.
+    undefined = ("back without having asked", "back with an answer that never came", "a rejoin with false counted")
+    assert others == dict.fromkeys(undefined, "no verdict")
+    assert corpus.events == sum(len(each.behaviour) for each in forged)
 
 
 def test_what_is_explained_is_a_condition_of_the_spec() -> None:
