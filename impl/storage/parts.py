@@ -105,7 +105,15 @@ class PartStore(Collector):
 
     async def discard(self, slot: int, digest: str) -> bool:
         """Delete a part, unless it was used since it was seen unused; True if it was deleted."""
-        return await asyncio.get_running_loop().run_in_executor(self._threads, self._discard, slot, digest)
+        return await asyncio.get_running_loop().run_in_executor(
+            self._threads, self._discard, slot, digest, self.uses.remove_unused
+        )
+
+    async def evict(self, slot: int, digest: str) -> bool:
+        """Delete a part, unless it was used since it became a candidate for eviction; True if it was deleted."""
+        return await asyncio.get_running_loop().run_in_executor(
+            self._threads, self._discard, slot, digest, self.uses.remove_candidate
+        )
 
     async def close(self) -> None:
         """Finish what is in progress."""
@@ -216,11 +224,11 @@ class PartStore(Collector):
                 sizes[slot, name] = size_bytes
         return sizes
 
-    def _discard(self, slot: int, digest: str) -> bool:
+    def _discard(self, slot: int, digest: str, unless_used: Callable[[Part, Callable[[], None]], bool]) -> bool:
         file = self._layout.parts(slot) / digest
         try:
             size_bytes = self._disk.size_bytes(file) or 0
-            if not self.uses.remove_unused((slot, digest), lambda: self._disk.remove(file)):
+            if not unless_used((slot, digest), lambda: self._disk.remove(file)):
                 return False
         except FileNotFoundError:
             return False

@@ -3,6 +3,9 @@
 A part is collected only if it was seen unused, and was not stored, read or held from then until its file is gone; one
 lock covers all of that. A hold lasts until the head that names the part is durable, or has failed. In memory only:
 after a restart, nothing has been seen unused yet.
+
+Eviction follows the same rule with a list of its own. With one list for both, either task could put a part back that
+a use has taken off, and the other would delete it on a judgement from before that use.
 """
 
 import threading
@@ -27,6 +30,7 @@ class Uses:
         self._lock = threading.Lock()
         self._holds: Counter[Part] = Counter()
         self._unused_since_s: dict[Part, float] = {}
+        self._to_evict: set[Part] = set()
         self._recent: OrderedDict[Part, None] = OrderedDict()
 
     @property
@@ -38,6 +42,7 @@ class Uses:
         """Record that the part was stored or read just now."""
         with self._lock:
             self._unused_since_s.pop(part, None)
+            self._to_evict.discard(part)
             self._recent[part] = None
             self._recent.move_to_end(part)
             if len(self._recent) > RECENT_MAX:
@@ -55,6 +60,7 @@ class Uses:
             for part in parts:
                 self._holds[part] += 1
                 self._unused_since_s.pop(part, None)
+                self._to_evict.discard(part)
 
     def release(self, parts: Iterable[Part]) -> None:
         """Release held parts: their head is durable, or has failed."""
@@ -82,6 +88,21 @@ class Uses:
         with self._lock:
             if part not in self._unused_since_s or part in self._holds:
                 return False
+            self._unused_since_s.pop(part, None)
+            remove()
+            return True
+
+    def consider_evicting(self, parts: Iterable[Part]) -> None:
+        """Make these the candidates for eviction, unless they are held. Any use from now on takes one off the list."""
+        with self._lock:
+            self._to_evict = set(parts) - self._holds.keys()
+
+    def remove_candidate(self, part: Part, remove: Callable[[], None]) -> bool:
+        """Call `remove` if the part is still a candidate for eviction; True if it was called."""
+        with self._lock:
+            if part not in self._to_evict:
+                return False
+            self._to_evict.remove(part)
             self._unused_since_s.pop(part, None)
             remove()
             return True

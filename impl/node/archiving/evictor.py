@@ -8,7 +8,8 @@ collector (impl/storage/uses.py). A crash at any point leaves a whole part or no
 The record of an upload's part may be in any slot, whatever slot the part is in. So one slot without a quorum stops
 eviction everywhere: it may hold the one record that forbids it.
 
-Bounds: a pass holds the names of about FILES_MAX parts, and reads the registers in pages.
+Bounds: a pass holds the names of about FILES_MAX parts, and reads the registers in pages. If there are more parts,
+successive passes judge one range of slots after the other, and "least recently used" holds within each range.
 """
 
 from collections.abc import Iterator, Sequence
@@ -79,6 +80,7 @@ class Evictor(Collector):
         self._clock = clock
         self._stored_bytes = -1
         self._size_bytes = 0
+        self._first_batch = 0
         self._evicted = 0
         self._evicted_bytes = 0
 
@@ -97,25 +99,34 @@ class Evictor(Collector):
 
     async def look(self) -> None:
         """If the parts exceed the limit, evict the least recently used that may go. Raises InternalError, NoQuorum."""
-        sizes: dict[Part, int] = {}
-        for first in range(0, len(self._slots), SLOTS_AT_ONCE):
-            sizes.update(await self._parts.sizes(self._slots[first : first + SLOTS_AT_ONCE]))
-            if len(sizes) >= FILES_MAX:
-                break  # the rest is handled once these are fewer
-        self._size_bytes = sum(sizes.values())
+        sizes = await self._measure()
         if self._size_bytes <= self._above_bytes:
             return
         too_many_bytes = self._size_bytes - int(self._above_bytes * LOW_MARK)
         oldest_first = self._parts.uses.oldest_first(sizes)
         candidates = {part: _Candidate(sizes[part], set()) for part in oldest_first}
         # from here on, any use of a candidate takes it off the list
-        self._parts.uses.seen((), oldest_first, self._clock.monotonic_s())
+        self._parts.uses.consider_evicting(oldest_first)
         await self._judge(candidates)
         going = {digest for (_, digest), candidate in candidates.items() if candidate.paths and candidate.may_go}
         uploading = await of_uploads(self._lister, going) if going else set()
         for (_, digest), candidate in candidates.items():
             candidate.is_uploading = digest in uploading
         await self._evict(candidates, oldest_first, too_many_bytes)
+
+    async def _measure(self) -> dict[Part, int]:
+        """Add up the sizes of all parts. Returns those of about FILES_MAX, from where the last pass left off."""
+        batches = [self._slots[first : first + SLOTS_AT_ONCE] for first in range(0, len(self._slots), SLOTS_AT_ONCE)]
+        sizes: dict[Part, int] = {}
+        size_bytes = 0
+        for slots in batches[self._first_batch :] + batches[: self._first_batch]:
+            found = await self._parts.sizes(slots)
+            size_bytes += sum(found.values())
+            if len(sizes) < FILES_MAX:
+                sizes.update(found)
+                self._first_batch = (self._first_batch + 1) % len(batches)
+        self._size_bytes = size_bytes
+        return sizes
 
     async def _judge(self, candidates: dict[Part, _Candidate]) -> None:
         """Find the paths that refer to each candidate, and whether it may be evicted."""
@@ -154,7 +165,7 @@ class Evictor(Collector):
             if not await self._still(candidate, traced):
                 continue
             self._tracer.flush()
-            if await self._parts.discard(slot, digest):
+            if await self._parts.evict(slot, digest):
                 count += 1
                 freed_bytes += candidate.size_bytes
         self._size_bytes -= freed_bytes

@@ -18,6 +18,7 @@ from impl.archive.tests.rig import Clock
 from impl.cluster.peers import Peers
 from impl.errors import AmberioError, NeverWritten
 from impl.model import NO_BALLOT, PART_BYTES, VIRGIN, Ballot, PartRef, Register, ReplicaSet, slot_of
+from impl.node.archiving import evictor
 from impl.node.archiving.evictor import Evictor
 from impl.node.limits import Timing
 from impl.node.request.lister import Lister
@@ -262,6 +263,47 @@ def test_an_archived_part_that_a_rotten_row_may_name_is_not_evicted_and_all_othe
             await node.evictor.look()
             assert node.there() == {rotten}
             assert node.file_of(beside).exists()
+
+    asyncio.run(story())
+
+
+def test_a_part_that_is_named_again_while_it_is_collected_stays_whatever_the_evictor_does(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def story() -> None:
+        path = PATHS[0]
+        async with running(tmp_path, named=PATHS[1:]) as node:
+            discard = node.parts.discard
+
+            async def after_a_write(slot: int, digest: str) -> bool:
+                node.parts.hold(slot, [digest])
+                await node.write(path)
+                node.parts.release(slot, [digest])
+                await node.evictor.look()
+                return await discard(slot, digest)
+
+            monkeypatch.setattr(node.parts, "discard", after_a_write)
+            await node.collect()
+            assert (await node.store.read(path)).head is not None
+            assert path in node.there()
+
+    asyncio.run(story())
+
+
+def test_eviction_reaches_every_part_if_one_pass_cannot_hold_them_all(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def story() -> None:
+        monkeypatch.setattr(evictor, "FILES_MAX", 2)
+        monkeypatch.setattr(evictor, "SLOTS_AT_ONCE", 1)
+        by_slot = sorted(PATHS, key=lambda path: slot_of(path, SLOTS))
+        async with running(tmp_path) as node:
+            for path in by_slot[4:]:
+                await node.store.apply(path, slot_of(path, SLOTS), _archived)
+            for _ in PATHS:
+                await node.evictor.look()
+            assert node.there() == set(by_slot[:4])
+            assert next(node.evictor.collect()).samples[0].value == sum(len(body_of(path)) for path in by_slot[:4])
 
     asyncio.run(story())
 
