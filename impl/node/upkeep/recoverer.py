@@ -21,8 +21,8 @@ from impl.storage.face import Registers
 AT_ONCE_MAX: Final = 8
 AGAIN_S: Final = 1.0
 """The pause before a retry, if too few other replicas could be reached."""
-LOST_MAX: Final = 100_000
-"""Limit on the paths that wait for recovery; any others are found again by reads and by the scrubber."""
+BATCH: Final = 1000
+"""Paths whose recovery is begun together. None may be dropped: the store reports a lost register only once."""
 
 log = structlog.get_logger(__name__)
 
@@ -46,9 +46,8 @@ class Recoverer(Collector):
         yield metrics.REGISTERS_RECOVERED.of(self.recovered)
 
     def _add(self, path: str) -> None:
-        if len(self._lost) < LOST_MAX:
-            self._lost[path] = None
-            self._more.set()
+        self._lost[path] = None
+        self._more.set()
 
     async def until_more(self) -> None:
         """Wait until there is something to recover; if a path is left from before, only for AGAIN_S."""
@@ -60,7 +59,9 @@ class Recoverer(Collector):
     async def look(self) -> None:
         """Try to recover all lost registers."""
         self._more.clear()
-        await asyncio.gather(*(self._recover(path) for path in tuple(self._lost)))
+        lost = tuple(self._lost)
+        for first in range(0, len(lost), BATCH):
+            await asyncio.gather(*map(self._recover, lost[first : first + BATCH]))
 
     async def _recover(self, path: str) -> None:
         async with self._limit:
