@@ -271,8 +271,7 @@ class Node:
 
     async def head(self, path: str) -> Head | None:
         """The path's head, with its inline body if it has one: None if never written, `deleted` for a tombstone."""
-        head = await self._reader.head(path)
-        return head if self._tiering is None else await self._tiering.look_for(path, head)
+        return await (self._reader.head(path) if self._tiering is None else self._tiering.look_for(path))
 
     def body(self, path: str, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]:
         """The bytes [start, end) of a body that is not inline; never a byte that does not match its digest."""

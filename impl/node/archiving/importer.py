@@ -111,17 +111,20 @@ class Importer:
         """Stop; the import resumes from the last page."""
         await self.task.close()
 
-    async def look_for(self, path: str, head: Head | None) -> Head | None:
+    async def look_for(self, path: str) -> Head | None:
         """The head of a path, imported now if the import has not reached it yet. Raises what Archive does."""
-        if head is not None or self.progress.is_done or path.startswith(SYSTEM_START):
+        was_done = self.progress.is_done  # before the read, which may miss what the last page imports
+        head = await self._reader.head(path)
+        if head is not None or was_done or path.startswith(SYSTEM_START):
             return head
         if self._settings.excess_bytes(path) > 0:
             return None
         try:
             about = await self._archive.head(self._settings.key_of(path))
         except NotInArchive:
-            return None
-        await self._import(path, about)
+            pass  # it may have been imported and deleted since the read
+        else:
+            await self._import(path, about)
         return await self._reader.head(path)
 
     async def _look(self) -> None:

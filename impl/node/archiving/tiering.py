@@ -27,7 +27,7 @@ from impl.node.archiving.refusals import Refusals
 from impl.node.archiving.shipper import Shipper
 from impl.node.archiving.tier import Tier
 from impl.node.request.coordinator import Chosen
-from impl.node.request.reader import Known, Reader
+from impl.node.request.reader import Known
 from impl.node.request.uploads import Source
 from impl.node.topology import Locate
 from impl.protocol.change import Change
@@ -94,9 +94,7 @@ class Exchange:
 class Tiering(Collector):
     """The archive's part in the requests of one node."""
 
-    def __init__(
-        self, tier: Tier, exchange: Exchange, reader: Reader, store: Lists, parts: PartStore, locate: Locate
-    ) -> None:
+    def __init__(self, tier: Tier, exchange: Exchange, store: Lists, parts: PartStore, locate: Locate) -> None:
         self._settings = tier.settings
         self._archive = tier.archive
         self._shipper = exchange.shipper
@@ -107,7 +105,6 @@ class Tiering(Collector):
         self._evictor = exchange.evictor
         self.tasks = exchange.tasks
         self.importer = exchange.importer
-        self._reader = reader
         self._store = store
         self._parts = parts
         self._locate = locate
@@ -164,14 +161,14 @@ class Tiering(Collector):
         """The bytes [start, end) of an imported body."""
         return self._fetcher.imported(path, slot, head, start, end)
 
-    async def look_for(self, path: str, head: Head | None) -> Head | None:
+    async def look_for(self, path: str) -> Head | None:
         """The head of a path, imported now if the import has not reached it yet."""
-        return await self.importer.look_for(path, head)
+        return await self.importer.look_for(path)
 
     async def before_change(self, path: str, change: Change) -> None:
         """Import the path's object first, if it has one: a precondition or a delete may depend on it."""
         if not self.importer.progress.is_done and not path.startswith(SYSTEM_START):
-            await self.importer.look_for(path, await self._reader.head(path))
+            await self.importer.look_for(path)
 
     async def through(self, path: str, change: Change, chosen: Chosen, began_s: float) -> None:
         """If the path's mode is write-through, return once the archive has what was written, or something newer.

@@ -187,7 +187,7 @@ async def _tiering(common: Common, rooms: Rooms) -> Tiering:
     if wanted.evict_above_bytes:
         tasks.append(BackgroundTask("evicting", evictor.look_if_stored, every(clock, EVICT_EVERY_S), rests_first=True))
     exchange = Exchange(shipper, archivist, refusals, reach, fetcher, evictor, importer, tasks)
-    return Tiering(tier, exchange, reader, store, parts, topology.locate)
+    return Tiering(tier, exchange, store, parts, topology.locate)
 
 
 @dataclass(frozen=True)
@@ -226,7 +226,7 @@ def _keeping(common: Common, rooms: Rooms, tiering: Tiering | None, room: Room) 
     async def rest() -> None:
         """Sleep until the next look for unreferenced parts; less long if a disk is or becomes full."""
         left_s = healing.parts_every_s
-        while room.has_reserves and left_s > FULL_PARTS_EVERY_S:
+        while left_s > FULL_PARTS_EVERY_S:
             await clock.sleep(FULL_PARTS_EVERY_S)
             left_s -= FULL_PARTS_EVERY_S
             if room.full:

@@ -81,7 +81,8 @@ class Bodies:
 class Tiering:
     """An archive that may hold any body, and that has too much to take already if it `lags`."""
 
-    def __init__(self, lags: bool) -> None:
+    def __init__(self, register: Register, lags: bool) -> None:
+        self.look_for = register.head
         self._lags = lags
 
     def check_room(self, path: str) -> None:
@@ -93,9 +94,6 @@ class Tiering:
 
     def source(self, path: str, head: Head) -> None: ...
 
-    async def look_for(self, path: str, head: Head | None) -> Head | None:
-        return head
-
     async def before_change(self, path: str, change: Change) -> None: ...
 
     async def through(self, path: str, change: Change, chosen: Chosen, began_s: float) -> None: ...
@@ -104,7 +102,7 @@ class Tiering:
 def node(register: Register, bodies: Bodies, lags: bool = False) -> Node:
     """A node as in start.py, with only those parts that its writes need."""
     of_writes: list[Any] = [register, register, None, bodies]
-    tiering, status = cast(Any, Tiering(lags)), cast(Any, None)
+    tiering, status = cast(Any, Tiering(register, lags)), cast(Any, None)
     return Node(seen_by("n1", GROUP), Requests(*of_writes), tiering, status, NoTrace(), clock=Clock(), random=Chance())
 
 

@@ -9,7 +9,7 @@ from impl.archive.settings import ArchiveSettings, ScanSettings
 from impl.archive.tests.rig import Clock
 from impl.errors import ArchiveUnavailable, NotInArchive
 from impl.model import NO_BALLOT, Head, ReplicaSet
-from impl.node.archiving.importer import PROGRESS_PATH, Importer, no_bucket
+from impl.node.archiving.importer import PROGRESS_PATH, Importer, Progress, no_bucket
 from impl.node.archiving.tier import Tier
 from impl.node.request.coordinator import Chosen
 from impl.node.tests.rig import seen_by
@@ -144,3 +144,28 @@ def test_a_node_goes_on_from_the_page_that_another_came_to() -> None:
     asyncio.run(story())
     assert not set(KEYS[:PAGE_SIZE]) & set(asked), "what is done is not looked at again"
     assert cluster.heads.keys() == {*KEYS, PROGRESS_PATH}
+
+
+def test_an_object_that_is_deleted_while_it_is_looked_for_is_deleted_and_not_unheard_of() -> None:
+    cluster = Cluster()
+
+    def delete(key: str) -> None:
+        tombstone = apply(Change("delete", "d"), apply(Change("put", "w", etag="e", body=b""), None).head).head
+        assert tombstone is not None
+        cluster.heads[key] = tombstone
+        raise NotInArchive(key)
+
+    tier = Tier(cast(Archive, Bucket(delete)), ArchiveSettings(kind="s3", mode="write_back"))
+    head = asyncio.run(importer_of(cluster, tier, PAGE_SIZE).look_for(KEYS[0]))
+    assert head is not None and head.deleted
+
+
+def test_an_object_is_found_if_the_import_ends_while_its_head_is_read() -> None:
+    class Overtaken(Cluster):
+        async def head(self, path: str) -> Head | None:
+            importer.progress = Progress(is_done=True)
+            return await super().head(path)
+
+    tier = Tier(cast(Archive, Bucket()), ArchiveSettings(kind="s3", mode="write_back"))
+    importer = importer_of(Overtaken(), tier, PAGE_SIZE)
+    assert asyncio.run(importer.look_for(KEYS[0])) is not None

@@ -45,7 +45,7 @@ def tiered(closed: list[str], *, is_silent: bool) -> Tiering:
     tasks = [BackgroundTask("shipping", absent, absent, rests_first=True)]
     exchange: list[Any] = [absent, archivist, absent, absent, fetcher, absent, importer, tasks]
     tier = Tier(cast(Archive, archive), ArchiveSettings())
-    return Tiering(tier, Exchange(*exchange), absent, absent, absent, absent)
+    return Tiering(tier, Exchange(*exchange), absent, absent, absent)
 
 
 def test_an_archive_that_does_not_answer_does_not_keep_the_node(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -101,7 +101,7 @@ def test_a_write_through_is_not_worth_a_retry_only_if_the_archive_refuses_this_v
         refusing: Any = Refusing(error, is_of_object)
         exchange: list[Any] = [refusing, absent, refusing, absent, absent, absent, absent, []]
         tier = Tier(absent, ArchiveSettings(kind="s3", mode="write_through"))
-        tiering = Tiering(tier, Exchange(*exchange), absent, absent, absent, absent)
+        tiering = Tiering(tier, Exchange(*exchange), absent, absent, absent)
         result = Result(HEAD, "applied", None)
         await tiering.through("b/k", CHANGE, Chosen(result, "applied", None, 2, NO_BALLOT, ""), 0.0)
 
