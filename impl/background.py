@@ -48,6 +48,8 @@ class BackgroundTask:
         self._is_closing = False
         self.looks = 0
         self.errors = 0
+        self.is_due = False
+        """Is a look in progress, or did the last one fail?"""
 
     def start(self) -> None:
         """Start the task, with a rest or a look."""
@@ -67,7 +69,9 @@ class BackgroundTask:
         if self._rests_first:
             await self._survive(self._rest)
         while True:
+            self.is_due = True
             if await self._survive(self._look):
+                self.is_due = False
                 self.looks += 1
             if not await self._survive(self._rest):
                 await asyncio.sleep(FAILED_REST_S)

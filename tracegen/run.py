@@ -11,7 +11,7 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Final
+from typing import Final, Protocol
 
 import msgspec
 
@@ -19,7 +19,7 @@ from tracegen.archive.audit import audit
 from tracegen.archive.face import Change
 from tracegen.archive.judge import Keys
 from tracegen.archive.shape import KEY_PREFIX
-from tracegen.archive.witness import accusations, archive_events
+from tracegen.archive.witness import accusations, archive_events, settled_early
 from tracegen.backend.face import Cluster
 from tracegen.convergence import Held, await_convergence
 from tracegen.discarded import discarded
@@ -54,6 +54,16 @@ Notify = Callable[[str], None]
 """Called repeatedly with the current step, for a progress line."""
 
 
+class Inspected(Protocol):
+    """A cluster whose nodes the harness can look into."""
+
+    def under_way(self) -> list[str]:
+        """The requests that nodes are working on."""
+
+    async def unrepaired(self) -> list[str]:
+        """Wait until the nodes have repaired all damage. Returns one line for each piece that stays."""
+
+
 async def carry_out(
     scenario: Scenario,
     seed: int,
@@ -64,14 +74,13 @@ async def carry_out(
     mutants: Sequence[str] = (),
     notify: Notify = lambda _: None,
     clock: RunClock | None = None,
-    under_way: Callable[[], list[str]] | None = None,
+    inspected: Inspected | None = None,
     flush_traces: Callable[[], None] = lambda: None,
 ) -> RunReport:
     """Carry out the run and write its directory. Raises HarnessError if that fails; the cluster is stopped in any case.
 
-    `under_way` lists the requests that nodes are working on. If it is given, the cluster must answer them and accept
-    new writes in time once all faults are healed. `flush_traces` writes the nodes' buffered trace events to their
-    files.
+    An `inspected` cluster must answer its requests, repair itself and accept new writes in time once all faults are
+    healed. `flush_traces` writes the nodes' buffered trace events to their files.
     """
     places.make()
     # the history gets its name last: the checker judges no run without one
@@ -82,8 +91,11 @@ async def carry_out(
         try:
             await run.start()
             await run.load_and_break()
-            await run.look_at_everything(under_way)
-            await run.await_convergence(places, flush_traces)
+            held = Held(places.traces)
+            if inspected is not None:
+                await run.await_repairs(inspected, held, flush_traces)
+            await run.look_at_everything(must_live=inspected is not None)
+            await run.await_convergence(places, held, flush_traces)
         finally:
             await run.stop()
     finally:
@@ -146,27 +158,32 @@ class _Run:
         if patience_s := self._scenario.workload.patience_s:
             self._problems += noticed(self._recorder.recorded(), self.injections, patience_s)
 
-    async def look_at_everything(self, under_way: Callable[[], list[str]] | None) -> None:
+    async def await_repairs(self, inspected: Inspected, held: Held, flush_traces: Callable[[], None]) -> None:
+        """Leave the cluster to itself. The final reads would repair what they find, and hide upkeep that is broken."""
+        with self._stage("repairs"):
+            self._problems += await await_answers(inspected.under_way)
+            self._problems += await inspected.unrepaired()
+            if self._scenario.cluster.heal_every_s:
+                self._problems += await await_convergence(held, flush_traces)
+
+    async def look_at_everything(self, *, must_live: bool) -> None:
         with self._stage("final reads"):
             self._notify("reading everything from every node")
-            if under_way is not None:
-                self._problems += await await_answers(under_way)
             if self._scenario.archive.holds:
                 self._problems += await await_import(self._shared)
             self._problems += await read_everything(self._shared)
-            if under_way is not None:
+            if must_live:
                 self._problems += await write_everywhere(self._shared)
             if self._cluster.archive is not None:
                 self._notify("comparing the archive with what clients may read")
                 self._problems += await audit(self._shared, self._scenario, self._recorder.recorded())
-            if under_way is not None:
+            if must_live:
                 self._problems += await talk(self._shared)
 
-    async def await_convergence(self, places: RunPlaces, flush_traces: Callable[[], None]) -> None:
+    async def await_convergence(self, places: RunPlaces, held: Held, flush_traces: Callable[[], None]) -> None:
         if self._scenario.cluster.heal_every_s:
             with self._stage("convergence"):
                 self._notify("waiting until all replicas hold the same")
-                held = Held(places.traces)
                 self._problems += await await_convergence(held, flush_traces)
                 if not self._scenario.archive.evict_above_bytes:
                     self._problems += held.lacking(self._recorder.recorded(), places.disks)[:ACCUSATIONS_MAX]
@@ -187,7 +204,10 @@ class _Run:
         """Compare the writes that reached the archive with the nodes' traces, which must be complete."""
         keys = Keys(KEY_PREFIX, self._scenario.key_prefix)
         writes = msgspec.json.Decoder(Change).decode_lines(places.archive_changes.read_bytes())
-        self._problems += accusations(writes, archive_events(places.traces), keys)[:ACCUSATIONS_MAX]
+        events = archive_events(places.traces)
+        self._problems += accusations(writes, events, keys)[:ACCUSATIONS_MAX]
+        if not any(fault.nemesis.startswith("clock_") for fault in self._scenario.faults):
+            self._problems += settled_early(events, self._scenario.archive.request_life_s)[:ACCUSATIONS_MAX]
 
     def report(self, places: RunPlaces, backend: str, mutants: Sequence[str]) -> RunReport:
         recorder, scenario, nodes = self._recorder, self._scenario, self._cluster.nodes

@@ -78,6 +78,8 @@ class ClusterShape:
     - `slots`: the number of slots; 0: the backend's default. Paths of one slot share identical parts.
     - `tombstone_grace_s`: the least age at which tombstones are collected, which also sets how often a node looks for
       them; 0: they are kept.
+    - `limits`: with "small", the seed scales pages, queues, parts and memory down (`backend/sim/small_limits.py`), and
+      clients send and take bodies slowly, or hang up midway. Only in the simulator.
     """
 
     nodes: int = 3
@@ -88,6 +90,7 @@ class ClusterShape:
     parts_grace_s: float = 0.0
     tombstone_grace_s: float = 0.0
     slots: int = 0
+    limits: str = "usual"
 
     @property
     def parts_every_s(self) -> float:
@@ -338,8 +341,11 @@ def _cluster(reader: TableReader) -> ClusterShape:
     parts_grace_s = reader.number("parts_grace_s", ClusterShape().parts_grace_s, 0.0, 86_400.0)
     tombstone_grace_s = reader.number("tombstone_grace_s", ClusterShape().tombstone_grace_s, 0.0, 3600.0)
     slots = reader.integer("slots", 0, 0, SLOTS_MAX)
+    limits = reader.choice("limits", "usual", ("usual", "small"))
     reader.finish()
-    return ClusterShape(nodes, factor, least, heal_every_s, disks_per_node, parts_grace_s, tombstone_grace_s, slots)
+    return ClusterShape(
+        nodes, factor, least, heal_every_s, disks_per_node, parts_grace_s, tombstone_grace_s, slots, limits
+    )
 
 
 OF_LISTED: Final = ("api", "versioning", "deadline_s", "patience_s")

@@ -1,5 +1,7 @@
 """Checks that clients did not notice a fault of a minority: no failures or long waits at nodes that were not hit. Pure.
 
+A node whose disk hangs may refuse requests, but must answer them.
+
 The protocol is safe either way, so traces cannot show this; only the clients' waiting times can.
 """
 
@@ -16,9 +18,12 @@ def noticed(operations: Sequence[Operation], injections: Sequence[Injection], pa
     """One line per such operation, up to LINES_MAX. A refusal because of the operation's condition is an answer."""
     found = []
     for operation in operations:
-        if _hit(operation, injections):
-            continue
         subject = f"{operation.client}/{operation.op}: {operation.kind} of {operation.size_bytes or 0} bytes"
+        hit_by = _faults_met(operation, injections)
+        if hit_by == {"slow_disk"} and operation.status is None:
+            found.append(f"{subject} got no answer from {operation.node}, though only its disk was slow")
+        if hit_by:
+            continue
         if operation.return_us is None or (operation.outcome == "failed" and (operation.status or 500) >= 500):
             found.append(f"{subject} failed at {operation.node}, which no fault had hit")
         elif (waited_s := (operation.return_us - operation.invoke_us) / 1e6 - operation.hold_s) > patience_s:
@@ -26,9 +31,7 @@ def noticed(operations: Sequence[Operation], injections: Sequence[Injection], pa
     return found[:LINES_MAX]
 
 
-def _hit(operation: Operation, injections: Sequence[Injection]) -> bool:
-    """Was any node that the operation used hit by a fault at that time or later?"""
-    asked = operation.tried or (operation.node,)
-    return any(
-        injection.end_us >= operation.invoke_us and set(asked) & set(injection.nodes) for injection in injections
-    )
+def _faults_met(operation: Operation, injections: Sequence[Injection]) -> set[str]:
+    """The kinds of faults that hit a node that the operation used, at that time or later."""
+    asked = set(operation.tried or (operation.node,))
+    return {each.nemesis for each in injections if each.end_us >= operation.invoke_us and asked & set(each.nodes)}

@@ -7,11 +7,12 @@ to half for a delete, and restored afterwards as soon as there is room.
 
 import asyncio
 import os
+import shutil
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Final
+from typing import Final, Protocol
 
 import structlog
 from prometheus_client import Metric
@@ -32,12 +33,55 @@ PLENTY_BYTES: Final = 128 * 1024 * 1024
 log = structlog.get_logger(__name__)
 
 
+class Space(Protocol):
+    """The file system of a data directory, and the placeholder on it. All methods block."""
+
+    def total_bytes(self) -> int: ...
+    def free_bytes(self) -> int: ...
+
+    def grow(self, size_bytes: int) -> bool:
+        """Make the placeholder at least this large; False if there is no room for that."""
+
+    def shrink(self, size_bytes: int) -> None:
+        """Make the placeholder at most this large."""
+
+
+class RealSpace:
+    """See `Space`."""
+
+    def __init__(self, directory: Path) -> None:
+        self._file = directory / RESERVE
+
+    def total_bytes(self) -> int:
+        return shutil.disk_usage(self._file.parent).total
+
+    def free_bytes(self) -> int:
+        return shutil.disk_usage(self._file.parent).free
+
+    def grow(self, size_bytes: int) -> bool:
+        try:
+            descriptor = os.open(self._file, os.O_RDWR | os.O_CREAT, 0o600)
+            try:
+                os.posix_fallocate(descriptor, 0, size_bytes)
+            finally:
+                os.close(descriptor)
+        except OSError:
+            return False
+        return True
+
+    def shrink(self, size_bytes: int) -> None:
+        if not size_bytes:
+            self._file.unlink(missing_ok=True)
+        elif self._file.exists() and self._file.stat().st_size > size_bytes:
+            os.truncate(self._file, size_bytes)
+
+
 class Reserve:
     """The reserve of one data directory. All methods block."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, space_at: Callable[[Path], Space] = RealSpace) -> None:
         self.directory = directory
-        self._file = directory / RESERVE
+        self._space = space_at(directory)
         self._is_whole = False
         self._was_lent = False
         self.log_bytes_max: int | None = None
@@ -49,13 +93,12 @@ class Reserve:
 
     @property
     def _wanted_bytes(self) -> int:
-        about = os.statvfs(self._file.parent)
-        return min(RESERVE_BYTES_MAX, int(about.f_blocks * about.f_frsize * RESERVE_SHARE))
+        return min(RESERVE_BYTES_MAX, int(self._space.total_bytes() * RESERVE_SHARE))
 
     def use(self) -> None:
         """Free the reserve for a start, if there is too little space."""
-        if _free_bytes(self._file.parent) < self._wanted_bytes:
-            self._file.unlink(missing_ok=True)
+        if self._space.free_bytes() < self._wanted_bytes:
+            self._space.shrink(0)
 
     @contextmanager
     def lent(self) -> Iterator[None]:
@@ -65,9 +108,7 @@ class Reserve:
         """
         with self._lock:
             self._is_whole, self._was_lent = False, True
-            left_bytes = self._wanted_bytes // 2
-            if self._file.exists() and self._file.stat().st_size > left_bytes:
-                os.truncate(self._file, left_bytes)
+            self._space.shrink(self._wanted_bytes // 2)
             try:
                 yield
             finally:
@@ -89,7 +130,7 @@ class Reserve:
         wanted_bytes = more_bytes = self._wanted_bytes
         kept_bytes = 0
         while not self._is_whole and more_bytes >= LEAST_BYTES:
-            if _allocate(self._file, kept_bytes + more_bytes):
+            if self._space.grow(kept_bytes + more_bytes):
                 kept_bytes += more_bytes
                 self._is_whole = kept_bytes == wanted_bytes
             else:
@@ -98,7 +139,7 @@ class Reserve:
     def is_full(self) -> bool:
         """Is there no space left for writes? First restores the reserve, if there is room again."""
         self.keep()
-        free_bytes, wanted_bytes = _free_bytes(self._file.parent), self._wanted_bytes
+        free_bytes, wanted_bytes = self._space.free_bytes(), self._wanted_bytes
         self.log_bytes_max = wanted_bytes // 4 if free_bytes < PLENTY_BYTES else None
         return not self._is_whole or free_bytes < FULL_SHARE * wanted_bytes
 
@@ -109,11 +150,6 @@ class Room(Collector):
     def __init__(self, reserves: Mapping[int, Reserve]) -> None:
         self._reserves = dict(sorted(reserves.items()))
         self.full: frozenset[int] = frozenset()
-
-    @property
-    def has_reserves(self) -> bool:
-        """Does any disk have a reserve?"""
-        return bool(self._reserves)
 
     def has_room_for_parts(self, directory: Path) -> bool:
         """May parts be stored on the disk with this data directory? See `Reserve`."""
@@ -135,20 +171,3 @@ class Room(Collector):
     def collect(self) -> Iterator[Metric]:
         """The metric family, for Prometheus."""
         yield metrics.DISK_FULL.by({(str(disk),): float(disk in self.full) for disk in self._reserves})
-
-
-def _allocate(file: Path, size_bytes: int) -> bool:
-    try:
-        descriptor = os.open(file, os.O_RDWR | os.O_CREAT, 0o600)
-        try:
-            os.posix_fallocate(descriptor, 0, size_bytes)
-        finally:
-            os.close(descriptor)
-    except OSError:
-        return False
-    return True
-
-
-def _free_bytes(directory: Path) -> int:
-    found = os.statvfs(directory)
-    return found.f_bavail * found.f_frsize

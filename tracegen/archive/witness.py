@@ -17,7 +17,7 @@ import msgspec
 from tracegen.archive.face import Change
 from tracegen.archive.judge import Keys
 
-_SENT: Final = re.compile(rb'^.*"event": ?"(?:Ship|Shipped|Look|Doubt)".*$', re.MULTILINE)
+_SENT: Final = re.compile(rb'^.*"event": ?"(?:Ship|Shipped|Look|Doubt|Settle)".*$', re.MULTILINE)
 
 
 class ArchiveEvent(msgspec.Struct, frozen=True, kw_only=True):
@@ -34,6 +34,7 @@ class ArchiveEvent(msgspec.Struct, frozen=True, kw_only=True):
     condition: str = ""
     condition_etag: str | None = None
     was_archived: int = 0
+    time_ms: int = 0
 
     @property
     def id(self) -> str:
@@ -75,6 +76,23 @@ def accusations(writes: Sequence[Change], events: Sequence[ArchiveEvent], keys: 
                     f"{doubt.id} doubts that the archive has generation {doubt.was_archived} of {path}, and no older "
                     "write came late there: what was on record never was true"
                 )
+    return lines
+
+
+def settled_early(events: Sequence[ArchiveEvent], request_life_s: float) -> list[str]:
+    """One line for each `Settle` that cannot have waited as long as it claims. The nodes' clocks must be right.
+
+    Older requests may be sent until a generation is first looked at, and stay alive for `request_life_s`.
+    """
+    first_ms: dict[tuple[str, int], int] = {}
+    lines = []
+    for each in sorted(events, key=lambda each: each.time_ms):
+        waited_ms = each.time_ms - first_ms.setdefault((each.path, each.generation), each.time_ms)
+        if each.event == "Settle" and waited_ms + 1 < 1000 * request_life_s:  # times are rounded down
+            lines.append(
+                f"{each.id} settles generation {each.generation} of {each.path} after {waited_ms} ms, "
+                f"and an older request may arrive for {request_life_s:g} s"
+            )
     return lines
 
 

@@ -29,7 +29,7 @@ def check_backend(name: str, scenario: Scenario | None = None) -> None:
         raise HarnessError(f"--backend is {name!r}; use one of {', '.join(BACKENDS)}")
     if scenario is None or can_do(name, scenario):
         return
-    beyond = sorted({fault.nemesis for fault in scenario.faults} & CANNOT[name])
+    beyond = _lacking(name, scenario)
     able = [other for other in BACKENDS if can_do(other, scenario)]
     remedy = f"use --backend {' or '.join(able)}" if able else "no backend can do all of this"
     faults = ", ".join(beyond)
@@ -37,8 +37,13 @@ def check_backend(name: str, scenario: Scenario | None = None) -> None:
 
 
 def can_do(backend: str, scenario: Scenario) -> bool:
-    """Does the backend support all faults of the scenario?"""
-    return not {fault.nemesis for fault in scenario.faults} & CANNOT[backend]
+    """Does the backend support all that the scenario needs?"""
+    return not _lacking(backend, scenario)
+
+
+def _lacking(backend: str, scenario: Scenario) -> list[str]:
+    faults = sorted({fault.nemesis for fault in scenario.faults} & CANNOT[backend])
+    return [*faults, "small limits"] if scenario.cluster.limits == "small" and backend != "sim" else faults
 
 
 async def carry_out_on(

@@ -23,6 +23,7 @@ PARTS_MAX: Final = (1, 3, 5)
 SHORT_GRACE_SHARE: Final = 0.5
 SHORT_GRACE_S: Final = (0.01, 0.04)
 """About as long as a write takes from its first part to its last replica."""
+SMALL_LIMITS_SHARE: Final = 0.4
 ONLY_SYNCS_SHARE: Final = 0.3
 """The share of seeds whose slow disks are slow only in syncs."""
 ROTTEN_EVENTS_SHARE: Final = 0.4
@@ -55,12 +56,14 @@ def with_rare_load(seed: int, load: Workload) -> Workload:
 
 
 def with_rare_shape(seed: int, shape: ClusterShape, load: Workload) -> ClusterShape:
-    """The same cluster, perhaps with parts shared among paths, or collected about as soon as they are written."""
+    """The same cluster, perhaps with small limits, or parts that are shared, or collected as soon as written."""
     chance = random.Random(f"{seed}/swarm/rare shape")
     if load.repeat_share and chance.random() < 0.5:
         shape = replace(shape, slots=1)
     if shape.parts_grace_s and chance.random() < SHORT_GRACE_SHARE:
         shape = replace(shape, parts_grace_s=chance.choice(SHORT_GRACE_S))
+    if chance.random() < SMALL_LIMITS_SHARE:
+        shape = replace(shape, limits="small")
     return shape
 
 

@@ -30,6 +30,8 @@ UNEXPECTED_KEPT: Final = 20
 VERSIONS_KEPT: Final = 12
 MAKES_SHARE: Final = 0.5
 USED_ID_EVERY: Final = 5
+DISTINCT_BYTES: Final = 8
+"""Two bodies of this size are not the same by chance."""
 REPEATED_OF: Final = 8
 """One of this many of the newest bodies is sent again."""
 NO_ETAG: Final = "0" * 32
@@ -178,8 +180,10 @@ class Client:
                 kind = word
             case "delete":
                 kind = "delete" if intention.kind == "delete_version" else self._shared.api.delete_kind
-        used_id = self._used_id(path) if intention.kind == "put" else ""
-        author, size_bytes = (None, intention.size_bytes) if used_id else self._author(intention)
+        earlier = self._with_used_id(path) if intention.kind == "put" else None
+        author, size_bytes = (None, intention.size_bytes) if earlier else self._author(intention)
+        if earlier and self._count % 2 and len(earlier.body) >= DISTINCT_BYTES:
+            size_bytes = len(earlier.body)  # only the bytes tell the two apart
         content = b""
         if kind == "put":
             content = body(self._shared.seed, *(author or (self._name, self._count)), size_bytes)
@@ -198,7 +202,7 @@ class Client:
             source_version=source_version,
             parts=self._parts(intention) if word == "multipart" else 0,
             hold_s=intention.listed.hold_s if intention.listed else 0.0,
-            used_id=used_id,
+            used_id=earlier.sent_id if earlier else "",
             like=f"{author[0]}/{author[1]}" if author else "",
         )
 
@@ -218,11 +222,11 @@ class Client:
         most = self._shared.workload.parts_max
         return self._draw.randint(1, most) if most > 1 else 1
 
-    def _used_id(self, path: str) -> str:
-        """For some puts, the id of an earlier put of the same path: the node must not mistake them for that one."""
+    def _with_used_id(self, path: str) -> Write | None:
+        """For some puts, an earlier put of the same path, whose id they use: the node must not mistake them for it."""
         if self._count % USED_ID_EVERY:
-            return ""
-        return next((write.sent_id for write in reversed(self._finished) if write.path == path), "")
+            return None
+        return next((write for write in reversed(self._finished) if write.path == path), None)
 
     def _version(self, intention: Intention, path: str) -> Version:
         """A version of this path that a client has seen; the null version if there is none."""

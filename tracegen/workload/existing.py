@@ -21,7 +21,8 @@ from tracegen.workload.shapes import content_type
 
 BEFORE: Final = "before"
 """The client that is recorded as their author."""
-SIZES_BYTES: Final = (40, 2_000, 70_000)
+SIZES_BYTES: Final = (40, 2_000, 70_000, 0, 132_000)
+"""The last is a whole number of small parts."""
 STATE: Final = "/_/api/v1/archive"
 IMPORTED_S: Final = 60.0
 LOOK_AGAIN_S: Final = 0.1

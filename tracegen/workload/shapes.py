@@ -195,8 +195,11 @@ def _describe(answer: Answer, why: str) -> str:
 
 
 def content_type(of: str) -> str:
-    """The media type that a client sends with a body. It depends on `of`, so that a mix-up is noticed."""
-    return f"text/x.{zlib.crc32(of.encode()):08x}"
+    """The media type that a client sends with a body. It depends on `of`, so that a mix-up is noticed.
+
+    There are only a few, so that the type alone does not tell all writes apart.
+    """
+    return f"text/x.{zlib.crc32(of.encode()) % 4}"
 
 
 def other_type(answer: Answer, of: str) -> str:

@@ -25,7 +25,7 @@ from impl.storage.disks import join
 from impl.storage.face import Store
 from impl.storage.layout import Layout, Lock
 from impl.storage.membership import Configured
-from impl.storage.reserve import Reserve, Room
+from impl.storage.reserve import RealSpace, Reserve, Room, Space
 from impl.storage.store import RegisterStore
 from impl.trace import FileTrace, NoTrace, Tracer, complete
 
@@ -63,6 +63,7 @@ class Doors:
         lock: Callable[[Path], Release] = Lock,
         archive: OpenArchive | None = None,
         disk_at: Callable[[Path], Disk] | None = None,
+        space_at: Callable[[Path], Space] = RealSpace,
         receive: Receive = nullcontext,
         is_new: bool = False,
     ) -> None:
@@ -72,6 +73,7 @@ class Doors:
         self.random = random or RealRandom()
         self.disk = usual = disk or RealDisk()
         self.disk_at = disk_at or (lambda directory: usual)
+        self.space_at = space_at
         self.network = network or RealNetwork()
         self.lock = lock
         self.archive = archive or self._open_archive
@@ -129,20 +131,20 @@ async def open_node(
         store, directories = disks.store, disks.directories
         tracer = _open_trace(start, store, log)
         undo.callback(tracer.abandon)
-        for each, reserve in zip(disks.each, reserves, strict=False):
+        for each, reserve in zip(disks.each, reserves, strict=True):
             each.reserve = reserve
         store.start(asyncio.get_running_loop(), tracer)
         rounds = Rounds(node_id, store)
         await rounds.open()
         undo.pop_all()
-    room = Room({store.disk: reserve for store, reserve in zip(disks.each, reserves, strict=False)})
+    room = Room({store.disk: reserve for store, reserve in zip(disks.each, reserves, strict=True)})
     await room.look()
     return Opened(store, directories, tracer, rounds, room, locks)
 
 
 def _use_reserves(start: _Start) -> list[Reserve]:
-    """Free the reserved space on the node's disks for the start; a simulated disk has no reserve."""
-    reserves = [Reserve(place.path) for place in start.me.disks if start.doors.disk_at(place.path).vfs is None]
+    """Free the reserved space on the node's disks for the start."""
+    reserves = [Reserve(place.path, start.doors.space_at) for place in start.me.disks]
     for reserve in reserves:
         reserve.use()
     return reserves

@@ -19,6 +19,7 @@ from impl.model import PART_BYTES, SYSTEM_START, UPLOAD_PARTS_START, UPLOADS_STA
 from impl.protocol.placement import Table
 from impl.storage import database, scans
 from tracegen.backend.sim.disks import SimDisks
+from tracegen.backend.sim.small_limits import PIECE_BYTES
 from tracegen.backend.sim.vfs import SimDisk
 
 PATHS_MAX: Final = 1_000_000
@@ -52,7 +53,7 @@ def audit(
     in_archive = _archived_parts(heads, archived)
     for node, of_node in heads.items():
         for path, (_, head) in of_node.items():
-            lacking = sorted(_digests_in(head) - stored[node].keys() - in_archive)
+            lacking = sorted(digests_in(head) - stored[node].keys() - in_archive)
             if lacking and not path.startswith(SYSTEM_START):
                 problems.append(f"{node} has accepted a head of {path} and not its part {lacking[0][:12]}")
     for path, digest, slot in _uploading(heads, len(table), write_quorum):
@@ -79,36 +80,10 @@ def rotten_rows(databases: Databases) -> list[str]:
     return problems
 
 
-def unnamed_parts(disks: Mapping[str, SimDisk | SimDisks], databases: Databases) -> list[str]:
-    """One line for each part that is still on a disk, although it has been unnamed for longer than the grace period."""
-    named = {
-        digest for files in databases.values() for _, head in _heads(files).values() for digest in _digests_in(head)
-    }
-    return [
-        f"{node} still has the part {file.name[:12]}, which nothing names"
-        for node, disk in disks.items()
-        for file in (PurePath(name) for name, _ in disk.files())
-        if file.parent.name == "parts" and file.name not in named
-    ]
-
-
-def unreadable_parts(disks: Mapping[str, SimDisk | SimDisks]) -> list[str]:
-    """One line for each part that is still on a bad sector, long after its node should have written it again."""
-    return [
-        f"{node} cannot read the part {digest[:12]}, and never got it from another node"
-        for node, disk in disks.items()
-        for digest in sorted(disk.unreadable)
-    ]
-
-
-def uploads_left(databases: Databases) -> list[str]:
-    """One line for each upload that is over, and still has parts, long after nodes should have deleted them."""
-    newest: dict[str, tuple[Ballot, Head]] = {}
-    for files in databases.values():
-        for path, (ballot, head) in _heads(files).items():
-            if path not in newest or newest[path][0] < ballot:
-                newest[path] = ballot, head
-    there = [path for path, (_, head) in newest.items() if not head.deleted]
+def uploads_left(accepted: Iterable[tuple[str, Ballot, Head]]) -> list[str]:
+    """One line for each upload that is over, and still has parts. `accepted` has the heads of all nodes."""
+    newest = {path: head for path, _, head in sorted(accepted, key=lambda each: each[1])}
+    there = [path for path, head in newest.items() if not head.deleted]
     going_on = {_object_of(path)[0] for path in there if path.startswith(UPLOADS_START)}
     with_parts = {
         path.removeprefix(UPLOAD_PARTS_START).partition("/")[0] for path in there if path.startswith(UPLOAD_PARTS_START)
@@ -127,12 +102,26 @@ def unstored(
 
     Parts that have reached the archive may be missing: a retry can acknowledge a write from long ago.
     """
+
+    def holders_of(content: bytes) -> list[str]:
+        digest = hashlib.sha256(content).hexdigest()
+        return [node for node, disk in disks.items() if disk.is_durable(digest)]
+
+    def is_stored(content: bytes) -> bool:
+        holders = holders_of(content)
+        return len(holders) + _replaced(disks, disks, holders) >= write_quorum
+
+    def is_stored_in_any_way(block: bytes) -> bool:
+        """A node that is short of memory cuts a part after any piece that has arrived."""
+        cuts = range(PIECE_BYTES, len(block), PIECE_BYTES)
+        return is_stored(block) or any(is_stored(block[:at]) and is_stored_in_any_way(block[at:]) for at in cuts)
+
     problems = []
     for begin in range(0, len(body), PART_BYTES):
-        digest = hashlib.sha256(body[begin : begin + PART_BYTES]).hexdigest()
-        holders = [node for node, disk in disks.items() if disk.is_durable(digest)]
-        if len(holders) + _replaced(disks, disks, holders) < write_quorum and not is_archived(digest):
-            on = ", ".join(holders) or "no disk"
+        block = body[begin : begin + PART_BYTES]
+        digest = hashlib.sha256(block).hexdigest()
+        if not is_archived(digest) and not is_stored_in_any_way(block):
+            on = ", ".join(holders_of(block)) or "no disk"
             problems.append(
                 f"the write of {target} was acknowledged with its part {digest[:12]} on {on}; not on {write_quorum}"
             )
@@ -174,7 +163,8 @@ def _heads(files: Sequence[tuple[Path, str | None]]) -> Heads:
     return heads
 
 
-def _digests_in(head: Head) -> set[str]:
+def digests_in(head: Head) -> set[str]:
+    """The parts of all versions of a head."""
     return {ref.digest for version in head.versions for ref in version.parts}
 
 
@@ -191,7 +181,7 @@ def _uploading(heads: Mapping[str, Heads], total_slots: int, quorum: int) -> Ite
         if not path.startswith(UPLOAD_PARTS_START) or len(chosen) < quorum:
             continue
         upload, _, _ = path.removeprefix(UPLOAD_PARTS_START).partition("/")
-        for digest in _digests_in(chosen[0]):
+        for digest in digests_in(chosen[0]):
             yield path, digest, slot_of(objects[upload], total_slots)
 
 

@@ -3,7 +3,6 @@
 import asyncio
 import contextvars
 import functools
-import gc
 import random
 import signal
 from collections.abc import Sequence
@@ -21,13 +20,14 @@ from tracegen.archive.face import Existing
 from tracegen.archive.shape import KEY_PREFIX, NO_ARCHIVE, ArchiveShape
 from tracegen.backend.face import Crossing, NodeState
 from tracegen.backend.sim.archive import SimBucket
-from tracegen.backend.sim.audit import audit, rotten_rows, unnamed_parts, unreadable_parts, unstored, uploads_left
+from tracegen.backend.sim.audit import audit, rotten_rows, unstored
 from tracegen.backend.sim.connection import SimConnection
 from tracegen.backend.sim.disks import SimDisks
 from tracegen.backend.sim.loop import Owner, SimLoop
 from tracegen.backend.sim.network import SimNetwork, Way
 from tracegen.backend.sim.node import EPOCH_MS, SimNode, quiet_logs
 from tracegen.backend.sim.old_copies import old_for_certain
+from tracegen.backend.sim.rest import Rest
 from tracegen.backend.sim.rotting import page_of, rot_database
 from tracegen.backend.sim.settings import SECRET, cluster_table, draw_archive_limits, draw_limits, settings_of
 from tracegen.backend.sim.vfs import SimDisk
@@ -35,16 +35,7 @@ from tracegen.places import RunPlaces
 from tracegen.scenario import ClusterShape
 
 FSYNC_S: Final = (0.0003, 0.003)
-LOOK_AT_PARTS_S: Final = 0.02
-RECOVERS_S: Final = 3.0
-"""How long nodes may take to recover all rotten rows, and to forget an interrupted upload."""
-PARTS_LOOKS: Final = 4
-"""After this many scans, unnamed parts are gone: one may have been in progress, and two must find them."""
-LEAK_LOOKS: Final = 40
-LEAK_LOOK_S: Final = 0.5
-"""A resource is leaked if it is in use at each of these looks: longer than any request between nodes may take."""
-PARTS_LOOK_S: Final = 2.0
-"""How long one scan through the directories of all slots may take."""
+WATCH_EVERY_S: Final = 0.04
 LATE_SHARE: Final = 0.1
 LATE_S_MAX: Final = 0.004
 """How often and how late a node's event loop learns that a thread has finished its work."""
@@ -128,23 +119,19 @@ class SimCluster:
         self._names = shape.node_ids
         self._problems: list[str] = []
         self._paths: dict[str, None] = {}
-        self._lacking: dict[str, None] = {}
-        limits = draw_limits(random.Random(f"{seed}/limits"))
+        limits = draw_limits(random.Random(f"{seed}/limits"), shape)
         traces = places.traces if trace else None
         self._settings = settings = settings_of(shape, traces, places.disks, limits, archive)
         self._bucket: SimBucket | None = None
         if archive.is_there:
             chance = random.Random(f"{seed}/archive")
             self._bucket = SimBucket(loop, chance, self._names, archive.request_life_s)
-        archive_limits = draw_archive_limits(random.Random(f"{seed}/archive-limits"), archive.request_life_s)
+        archive_limits = draw_archive_limits(random.Random(f"{seed}/archive-limits"), shape, archive.request_life_s)
         self._table = table = cluster_table(shape)
         self._disks = {node.node_id: self._made(node, seed) for node in settings.nodes}
         self._databases = {node.node_id: self._databases_of(node) for node in settings.nodes}
         self._copied_ms: dict[str, int] = {}
         self._ends_ms: list[tuple[str, int]] = []
-        self._has_rotten_rows = False
-        self._shape = shape
-        self._collects_parts = shape.heal_every_s > 0 and shape.parts_grace_s > 0
         self._nodes = {
             name: SimNode(
                 name,
@@ -159,6 +146,9 @@ class SimCluster:
             )
             for name in self._names
         }
+        self._rest = Rest(tuple(self._nodes.values()), shape, archive)
+        self.pace = random.Random(f"{seed}/pace") if shape.limits == "small" else None
+        """Draws how slowly clients send and take bodies; None if they do so at once."""
 
     def _made(self, node: NodeSettings, seed: str) -> SimDisk | SimDisks:
         name = node.node_id
@@ -214,15 +204,10 @@ class SimCluster:
         """A client has sent a request for this path."""
         self._paths[path] = None
 
-    def _look_at_parts(self) -> None:
-        """Whatever a node deletes, it must have all parts that its own heads name, at any time."""
-        if any(disk.removed for disk in self._disks.values()):
-            for name, node in self._nodes.items():
-                for path in self._paths:
-                    for digest in node.lacking(path):
-                        problem = f"{name} has accepted a head of {path}, and its part {digest[:12]} was gone"
-                        self._lacking.setdefault(problem)
-        self.loop.call_later(LOOK_AT_PARTS_S, self._look_at_parts, context=contextvars.Context())
+    def _keep_watch(self) -> None:
+        for node in self._nodes.values():
+            node.check_invariants(self._paths)
+        self.loop.call_later(WATCH_EVERY_S, self._keep_watch, context=contextvars.Context())
 
     def client_latency_s(self) -> float:
         return self._draw.uniform(*LATENCY_S)
@@ -232,33 +217,15 @@ class SimCluster:
             self._bucket.hold(existing)
         await asyncio.gather(*(node.start(is_new=True) for node in self._nodes.values()))
         await asyncio.sleep(0.1)  # until they are connected
-        self._look_at_parts()
+        self._keep_watch()
 
-    def _upkeep_s(self) -> float:
-        """How long nodes need at the end to recover rotten rows and collect unnamed parts."""
-        recovers_s = RECOVERS_S if self._has_rotten_rows else 0.0
-        has_parts = any("/parts/" in name for disk in self._disks.values() for name, _ in disk.files())
-        if not has_parts or not self._collects_parts:
-            return recovers_s
-        return max(recovers_s, self._shape.parts_grace_s + PARTS_LOOKS * (self._shape.parts_every_s + PARTS_LOOK_S))
-
-    async def _leaked(self) -> list[str]:
-        """The resources of nodes that stay in use though no client has asked for anything for a while."""
-        left = {name: node.in_use() for name, node in self._nodes.items()}
-        for _ in range(LEAK_LOOKS):
-            if not any(left.values()):
-                break
-            gc.collect()  # simulations put it off, and a body that nobody reads to its end may be garbage
-            await asyncio.sleep(LEAK_LOOK_S)
-            now = {name: node.in_use() for name, node in self._nodes.items()}
-            left = {name: {what: now[name][what] for what in held if what in now[name]} for name, held in left.items()}
-        return [
-            f"{name} leaks {what}: {used} in use at rest" for name, held in left.items() for what, used in held.items()
-        ]
+    async def unrepaired(self) -> list[str]:
+        """See `run.Inspected`. From now on, clients are prompt."""
+        self.pace = None
+        return await self._rest.repaired()
 
     async def stop(self) -> list[str]:
-        await asyncio.sleep(self._upkeep_s())
-        self._problems += await self._leaked()
+        self._problems += await self._rest.reached()
         for node in self._nodes.values():
             if node.owner is not None and node.owner.is_paused:
                 self.resume(node.name)
@@ -271,12 +238,9 @@ class SimCluster:
             lines = [msgspec.json.encode(change) + b"\n" for change in self._bucket.changes()]
             self._places.archive_changes.write_bytes(b"".join(lines))
         problems = [f"an exception nobody caught: {error}" for error in self.loop.errors]
-        problems += [*self._problems, *self._lacking]
+        problems += [*self._problems, *(line for node in self._nodes.values() for line in node.violations)]
         problems += audit(self._disks, self._databases, self._table.table, self._table.write_quorum, archived)
         problems += rotten_rows(self._databases)
-        if self._collects_parts:
-            problems += uploads_left(self._databases) + unnamed_parts(self._disks, self._databases)
-            problems += unreadable_parts(self._disks) if self._bucket is None else []  # others may have evicted them
         return problems
 
     def close(self) -> None:
@@ -317,7 +281,6 @@ class SimCluster:
     async def rot_rows(self, node: str, seed: str, table: str) -> int:
         assert self._nodes[node].owner is None, f"{node} has its disk in use"
         count = 0
-        self._has_rotten_rows = True
         for file, vfs in self._databases[node]:
             connection = open_database(file, vfs=vfs)
             page = page_of(connection, table)

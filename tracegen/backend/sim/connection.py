@@ -10,6 +10,7 @@ from urllib.parse import unquote
 
 from tracegen.backend.face import Answer
 from tracegen.backend.sim.node import CUT, LATE, settle
+from tracegen.backend.sim.transfer import draw_transfer
 from tracegen.errors import Lost, NotSent
 from tracegen.workload.native import BLOBS
 
@@ -40,7 +41,10 @@ class SimConnection:
             raise NotSent(f"{name} does not answer: no connection within {deadline_s:g} s")
         if not node.is_serving:
             raise NotSent(f"{name} refuses connections")
-        asked = node.ask(method, target, headers, body)
+        transfer = draw_transfer(cluster.pace)
+        asked = node.ask(method, target, headers, body, transfer)
+        if transfer.cuts_short(body):
+            raise NotSent(f"the client hung up before {name} had the whole body")
         late = cluster.loop.call_at(end_s, settle, asked, LATE)
         answered = await asked
         late.cancel()

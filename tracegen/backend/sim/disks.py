@@ -58,9 +58,9 @@ class SimDisks:
         for disk in self._all:
             disk.break_off_after(writes)
 
-    def files(self) -> Iterator[tuple[str, bytes]]:
-        """All files with their content."""
-        return (file for disk in self._all for file in disk.files())
+    def files(self, within: str = "") -> Iterator[tuple[str, bytes]]:
+        """See `SimDisk`."""
+        return (file for disk in self._all for file in disk.files(within))
 
     def is_durable(self, digest: str) -> bool:
         """Would a file of this name survive a power cut, with its content as written?"""

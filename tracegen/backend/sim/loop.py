@@ -37,9 +37,12 @@ class Owner:
         self.tasks: list[asyncio.Task[Any]] = []
         self.working: list[Callable[[], Any]] = []
         self._look_again_at = TASKS_KEPT
+        self._tasks_made = 0
 
     def remember(self, task: "asyncio.Task[Any]") -> None:
-        """Keep a reference to a task, at least until it is done."""
+        """Number a task, and keep a reference to it, at least until it is done."""
+        self._tasks_made += 1
+        task.set_name(self._tasks_made)
         self.tasks.append(task)
         if len(self.tasks) >= self._look_again_at:
             self.tasks = [task for task in self.tasks if not task.done()]

@@ -26,6 +26,10 @@ NEXT_S: Final = 1e-7
 DIAL_AGAIN_S: Final = 0.05
 LATE_S: Final = 0.05
 """By how much a frame may be late when others overtake it."""
+WINDOW_BYTES: Final = 32 * 1024
+"""With more than this on its way, the sender of a part must wait."""
+SPLIT_EVERY: Final = 7
+"""One in this many deliveries arrives in two pieces, as TCP knows no messages."""
 
 Accept = Callable[[Upgraded, asyncio.Transport, bytes], None]
 
@@ -81,6 +85,8 @@ class Stream(asyncio.Transport):
         self._unread: list[bytes] = []
         self._free_at_s = 0.0
         self.confirmed_s = 0.0
+        self._on_its_way_bytes = 0
+        self._deliveries = 0
         self._greeting = b""
 
     def join(self, protocol: asyncio.Protocol | None, accept: Accept | None) -> None:
@@ -92,6 +98,8 @@ class Stream(asyncio.Transport):
         if self._is_closed:
             return
         self._network.carry(self, self._way, bytes(data))
+        if self.seal is None:
+            self._count(len(data))
         if self._greeting and CONTROL in self._greeting and data.startswith(SWITCHING):
             self.seal, self.other.seal = overheard(self._network.secret, self._greeting, data)
         self._greeting = b""
@@ -121,7 +129,18 @@ class Stream(asyncio.Transport):
         return None
 
     def get_write_buffer_size(self) -> int:
-        return 0
+        return max(0, self._on_its_way_bytes - WINDOW_BYTES)
+
+    def _count(self, more_bytes: int) -> None:
+        """Count bytes that were written, or that the other end has read, and make the writer wait or go on."""
+        was_full = self.get_write_buffer_size() > 0
+        self._on_its_way_bytes += more_bytes
+        if self._protocol is None or self._is_closed or was_full == (self.get_write_buffer_size() > 0):
+            return
+        if was_full:
+            self._protocol.resume_writing()
+        else:
+            self._protocol.pause_writing()
 
     def pause_reading(self) -> None:
         self._is_reading = False
@@ -153,10 +172,16 @@ class Stream(asyncio.Transport):
         if not self._is_reading:
             self._unread.append(data)
             return
+        if self.seal is None:
+            self.other._count(-len(data))
         if self._protocol is None:
             self._upgrade(data)
-        else:
-            self._protocol.data_received(data)
+            return
+        self._deliveries += 1
+        at = 0 if self._deliveries % SPLIT_EVERY else self._deliveries // SPLIT_EVERY % max(1, len(data))
+        for piece in (data[:at], data[at:]):
+            if piece and not self._is_closed:
+                self._protocol.data_received(piece)
 
     def lose(self, error: Exception | None) -> None:
         """The connection is lost, and this end is notified."""

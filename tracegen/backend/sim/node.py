@@ -3,8 +3,9 @@
 import asyncio
 import contextvars
 import functools
+import math
 import random
-from collections.abc import AsyncIterator, Callable, Coroutine, MutableMapping, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping, MutableMapping, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Final, Literal, TypeVar
@@ -12,7 +13,6 @@ from typing import Any, Final, Literal, TypeVar
 import structlog
 
 from impl.api.archive import ArchiveApi
-from impl.api.http.body import BodyStream
 from impl.api.http.exchange import Answer, Operation, Request, answer_to
 from impl.api.http.routes import HotRoutes, Route
 from impl.api.native import NativeApi
@@ -25,15 +25,18 @@ from impl.archive.settings import ArchiveSettings
 from impl.cluster.registry.embedded import Cluster as ClusterTable
 from impl.config.settings import Settings
 from impl.errors import AmberioError
-from impl.model import INLINE_BODY_BYTES_MAX
 from impl.node.life.birth import Uninitialised
 from impl.node.life.opening import Doors
 from impl.node.life.running import Running
 from impl.node.life.start import start_node
-from impl.node.replica.naming import names_parts
+from impl.storage.uses import Part
+from tracegen.backend.sim.audit import digests_in
 from tracegen.backend.sim.disks import SimDisks
+from tracegen.backend.sim.inside import Inside, part_in
 from tracegen.backend.sim.loop import OWNER, Owner, SimLoop
 from tracegen.backend.sim.network import SimNetwork
+from tracegen.backend.sim.space import SimSpace
+from tracegen.backend.sim.transfer import AT_ONCE, Transfer
 from tracegen.backend.sim.vfs import SimDisk
 from tracegen.errors import HarnessError, StruckAgain
 
@@ -43,6 +46,10 @@ DRAIN_S: Final = 4.0
 """How long a node may take to finish its requests when asked to stop, as with the process backend."""
 HALF_DONE_WRITES_MAX: Final = 8
 """A kill during work on the disk lets fewer writes than this complete."""
+ACCEPT_S: Final = 0.3
+"""For how long after it has deleted a part a node is watched for a head that was being written, and names it."""
+ENDLESS: Final = ("BackgroundTask._keep_looking", "Channel.keep", "Peers._watch", "SimNode._watch")
+"""The tasks that run as long as their node does."""
 
 Result = TypeVar("Result")
 CUT: Final = "cut"
@@ -124,6 +131,7 @@ class _Incarnation:
         self.routes: Callable[[Request], Operation | None]
         self.all_routes: tuple[Route, ...] = ()
         self.is_draining = False
+        self.marks: Mapping[str, int] = {}
         self.serving: dict[int, asyncio.Task[None]] = {}
         self.asked: dict[int, asyncio.Future[Answered]] = {}
 
@@ -131,8 +139,8 @@ class _Incarnation:
 class SimNode:
     """A node of a simulated cluster. `disk` and `clock` outlive its incarnations.
 
-    `failed` has one line for each time that it stopped by itself. `is_dark`: its power was cut, so connections to it
-    get no answer.
+    `failed` has one line for each time that it stopped by itself, `violations` one for each invariant that it broke.
+    `is_dark`: its power was cut, so connections to it get no answer.
     """
 
     def __init__(
@@ -151,6 +159,7 @@ class SimNode:
         self.disk = disk
         self.clock = SimClock(loop)
         self.failed: list[str] = []
+        self.violations: dict[str, None] = {}
         self.is_dark = False
         self._settings = settings
         self._table = table
@@ -162,6 +171,10 @@ class SimNode:
         self._random = SimRandom(draw)
         self._now: _Incarnation | None = None
         self._request_ids = 0
+        self._removed_s = -math.inf
+        self._spaces = {each.path: SimSpace(disk.at(each.path)) for each in settings.node(name).disks}
+        for directory in self._spaces:
+            disk.at(directory).on_remove = self._removed
         # dead incarnations are kept as they are: collecting one would run its code
         self._buried: list[_Incarnation] = []
 
@@ -264,6 +277,7 @@ class SimNode:
             lock=_NoLock,
             archive=self._open_archive,
             disk_at=self.disk.at,
+            space_at=self._spaces.__getitem__,
             receive=self._receive,
             is_new=is_new,
         )
@@ -332,51 +346,88 @@ class SimNode:
     # -- for clients
 
     def ask(
-        self, method: str, target: str, headers: Sequence[tuple[str, str]], body: bytes | None
+        self,
+        method: str,
+        target: str,
+        headers: Sequence[tuple[str, str]],
+        body: bytes | None,
+        transfer: Transfer = AT_ONCE,
     ) -> "asyncio.Future[Answered]":
         """Start a request on this node, in its own context. The future is done when it is answered, or never can be."""
         now = self._now
         assert now is not None and now.running is not None
         self._request_ids += 1
         asked = now.asked[self._request_ids] = self._loop.create_future()
-        request = _request(f"{self.name}-{self._request_ids}", method, target, headers, body)
-        serving = self._serve(now, now.running, self._request_ids, request, asked)
+        request = _request(f"{self.name}-{self._request_ids}", method, target, headers)
+        if body is not None:
+            request.body = now.context.run(transfer.send, body)
+        serving = self._serve(now, now.running, self._request_ids, request, transfer)
         now.serving[self._request_ids] = self._loop.create_task(serving, context=now.context)
         return asked
-
-    def lacking(self, path: str) -> set[str]:
-        """The parts that the node's head of a path names, as far as it is in memory, and that are not on its disk.
-
-        None if the path was ever archived, as parts may be evicted then.
-        """
-        now = self._now
-        register = now.running._store.cached(path) if now is not None and now.running is not None else None
-        if register is None or register.archived or register.head is None or not names_parts(path, register.head):
-            return set()
-        named = {ref.digest for version in register.head.versions for ref in version.parts}
-        return {digest for digest in named if not self.disk.has_part(digest)}
 
     def under_way(self) -> list[str]:
         """The requests that this node is still working on, whether or not a client still waits."""
         now = self._now
         return [] if now is None else [f"{self.name}: request {number}" for number in now.serving]
 
-    def in_use(self) -> dict[str, int]:
-        """What this node's requests hold of its resources, without those of which nothing is in use."""
+    def inside(self) -> Inside | None:
+        """A look inside the node; None unless it is running."""
         now = self._now
-        if now is None or now.running is None or now.owner.is_paused:
-            return {}
-        return {name: used for name, used in now.running.in_use.now().items() if used}
+        return None if now is None or now.running is None or now.is_draining else Inside(now.running)
+
+    def parts(self) -> dict[Part, bytes]:
+        """The parts on its disks."""
+        return {part: content for name, content in self.disk.files("/parts/") if (part := part_in(name))}
+
+    def unfinished(self) -> list[str]:
+        """Its tasks that should end, and have not."""
+        tasks = [task for task in self.owner.tasks if not task.done()] if self.owner is not None else []
+        named = ((getattr(task.get_coro(), "__qualname__", ""), task.get_name()) for task in tasks)
+        return [f"{function} (task {number})" for function, number in named if function not in ENDLESS]
+
+    @property
+    def reserves_short(self) -> bool:
+        """Is less space reserved on a disk than once was?"""
+        return any(space.is_short for space in self._spaces.values())
+
+    def check_invariants(self, paths: Iterable[str]) -> None:
+        """At any time, the marks that it knows have not fallen, and it has the parts of its heads of these paths."""
+        inside = self.inside()
+        if inside is None or self._now is None:
+            return
+        before, self._now.marks = self._now.marks, inside.marks
+        for disk, mark in before.items():
+            if self._now.marks.get(disk, 0) < mark:
+                self.violations[f"{self.name} has lowered the mark that it knew of disk {disk}"] = None
+        for path in paths if self._loop.time() < self._removed_s + ACCEPT_S else ():
+            register = inside.cached(path)
+            if register is None or register.archived or register.head is None:
+                continue
+            for digest in sorted(digests_in(register.head)):
+                if not self.disk.has_part(digest):
+                    gone = f"{self.name} has accepted a head of {path}, and its part {digest[:12]} was gone"
+                    self.violations[gone] = None
+
+    def _removed(self, file: str) -> None:
+        """The node has deleted a file. If that was a part, only bodies that are in the archive may have needed it."""
+        self._removed_s = self._loop.time()
+        inside, part = self.inside(), part_in(file)
+        if inside is None or part is None:
+            return
+        for use in inside.uses(part[0]).get(part, ()):
+            if not use.is_archived or not self._settings.archive.evict_above_bytes:
+                self.violations[f"{self.name} has deleted the part {part[1][:12]}, which {use.path} needs"] = None
 
     async def _serve(
-        self, now: _Incarnation, running: Running, number: int, request: Request, asked: "asyncio.Future[Answered]"
+        self, now: _Incarnation, running: Running, number: int, request: Request, transfer: Transfer
     ) -> None:
+        asked = now.asked[number]
         answer = await answer_to(request, self._operation(now, request))
         running.flush()  # events must be written before the answer that depends on them
         content = answer.body
         try:
             if not isinstance(content, bytes):
-                content = b"".join([bytes(piece) async for piece in content])
+                content = await transfer.take(content)
         except AmberioError:
             settle(asked, CUT)  # the answer's head has been sent, so an error can no longer be reported
         else:
@@ -394,20 +445,10 @@ class SimNode:
         return found
 
 
-def _request(
-    request_id: str, method: str, target: str, headers: Sequence[tuple[str, str]], body: bytes | None
-) -> Request:
+def _request(request_id: str, method: str, target: str, headers: Sequence[tuple[str, str]]) -> Request:
     path, _, query = target.partition("?")
     named = {name.lower().encode(): value.encode("latin-1") for name, value in headers}
-    request = Request(method, path, query, named, request_id)
-    if body is not None and len(body) > INLINE_BODY_BYTES_MAX:
-        stream = BodyStream(len(body), len(body), lambda _: None)
-        stream.feed(body)
-        stream.feed_end()
-        request.body = stream
-    elif body is not None:
-        request.body = body
-    return request
+    return Request(method, path, query, named, request_id)
 
 
 @functools.cache

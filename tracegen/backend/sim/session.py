@@ -5,16 +5,14 @@ without a running event loop.
 """
 
 import gc
-import random
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
 
-from impl.storage.queries import Queries
-from impl.storage.scans import SCAN_BYTES_MAX
 from tracegen.backend.sim.cluster import SimCluster
 from tracegen.backend.sim.loop import SimLoop, Stuck
 from tracegen.backend.sim.node import EPOCH_MS
+from tracegen.backend.sim.small_limits import limits_of
 from tracegen.errors import HarnessError
 from tracegen.history import RunClock
 from tracegen.mutants.process import call_with, mutants_here
@@ -26,9 +24,6 @@ from tracegen.scenario import Scenario
 NAME: Final = "sim"
 PATIENCE_S: Final = 300.0
 """The virtual seconds that a run may take beyond its load; a task that still waits then will wait for ever."""
-FEW_KEYS: Final = 40
-"""With more keys, short scans would make lists too slow for clients."""
-SHORT_SCAN_BYTES: Final = 400
 
 
 def simulate(
@@ -49,7 +44,6 @@ def simulate(
     if tuple(mutants) != mutants_here():
         report: RunReport = call_with(mutants, _simulate_there, scenario, seed, places, tuple(mutants), must_live)
         return report
-    Queries.scan_bytes_max = _scan_bytes(scenario, seed)
     loop = SimLoop(scenario.duration_s + PATIENCE_S)
     cluster = SimCluster(scenario.cluster, places, loop, str(seed), archive=scenario.archive)
 
@@ -64,26 +58,18 @@ def simulate(
             mutants=mutants,
             notify=notify,
             clock=clock,
-            under_way=cluster.under_way if must_live else None,
+            inspected=cluster if must_live else None,
             flush_traces=cluster.flush_traces,
         )
 
-    with _no_collection():
+    with _no_collection(), limits_of(scenario, seed):
         try:
             return loop.run_until_complete(carry())
         except Stuck as error:
             raise HarnessError("\n".join([f"{scenario.name}, seed {seed}: {error}", *loop.errors])) from error
         finally:
-            Queries.scan_bytes_max = SCAN_BYTES_MAX
             cluster.close()
             loop.let_go()
-
-
-def _scan_bytes(scenario: Scenario, seed: int) -> int:
-    """How much a node returns at once for a list: all, or one or two paths, and then each node ends at another one."""
-    if len(scenario.keys) > FEW_KEYS:
-        return SCAN_BYTES_MAX
-    return random.Random(f"{seed}/scans").choice((SCAN_BYTES_MAX, SHORT_SCAN_BYTES))
 
 
 def _simulate_there(

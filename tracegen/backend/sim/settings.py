@@ -1,5 +1,6 @@
 """The settings that a simulated cluster gets, from its scenario and, where they vary from run to run, by chance."""
 
+import dataclasses
 import functools
 import random
 from pathlib import Path
@@ -29,13 +30,15 @@ from impl.config.settings import (
 from impl.errors import ConfigError
 from impl.protocol.placement import Site, place
 from tracegen.archive.shape import IMPORT_PAGE, ArchiveShape
+from tracegen.backend.sim.small_limits import PIECE_BYTES, SMALL_SHARE
 from tracegen.errors import HarnessError
 from tracegen.scenario import ClusterShape
 
 SLOTS: Final = 64
 SECRET: Final = "simulated-secret"
-SCRUB_BYTES_PER_S: Final = 64 * 1024**2
-"""Fast enough that all damaged parts are restored by the end of a run."""
+SCRUB_BYTES_PER_S: Final = 16 * 1024**2
+SCRUB_ROW_BYTES_PER_S: Final = 64 * 1024
+"""Fast enough for several passes in a run, and slow enough that these cost little."""
 
 
 def settings_of(
@@ -74,25 +77,31 @@ def cluster_table(shape: ClusterShape) -> ClusterTable:
     return ClusterTable("simulated", wanted, place(sites, shape.factor, shape.slots or SLOTS))
 
 
-def draw_limits(draw: random.Random) -> Limits:
+def draw_limits(draw: random.Random, shape: ClusterShape) -> Limits:
     """A small or large register cache, and request time-outs shorter or much longer than the clients'."""
-    return Limits(cache_bytes=draw.choice((0, 8_192, 1024 * 1024)), request_s=draw.choice((0.4, 1.0, 5.0)))
+    limits = Limits(cache_bytes=draw.choice((0, 8_192, 1024 * 1024)), request_s=draw.choice((0.4, 1.0, 5.0)))
+    if shape.limits == "small" and draw.random() < SMALL_SHARE:
+        return msgspec.structs.replace(limits, uploads_bytes_max=3 * PIECE_BYTES, downloads_bytes_max=5 * PIECE_BYTES)
+    return limits
 
 
-def draw_archive_limits(draw: random.Random, request_life_s: float) -> ArchiveLimits:
+def draw_archive_limits(draw: random.Random, shape: ClusterShape, request_life_s: float) -> ArchiveLimits:
     """Small or large parts, and short or long time-outs. Retries come soon, as runs are short.
 
     Where requests live as long as in production, nodes also wait as long for an answer.
     """
     usual = ArchiveLimits()
     part_bytes, attempt_s = draw.choice((64 * 1024, 8 * 1024 * 1024)), draw.choice((0.5, 2.0))
-    return ArchiveLimits(
+    limits = ArchiveLimits(
         part_bytes=part_bytes,
         attempt_s=usual.attempt_s if request_life_s >= usual.attempt_s else attempt_s,
         backoff_max_s=1.0,
         pause_s=0.2,
         pause_max_s=2.0,
     )
+    if shape.limits == "small" and draw.random() < SMALL_SHARE:
+        return dataclasses.replace(limits, in_flight_max=3, waiting_max=8, failures_max=2, retry_budget=5)
+    return limits
 
 
 def _archive_settings(shape: ArchiveShape) -> ArchiveSettings:
@@ -126,6 +135,7 @@ def _healing(shape: ClusterShape) -> HealingSettings:
         parts_every_s=shape.parts_every_s,
         parts_grace_s=shape.parts_grace_s,
         scrub_bytes_per_s=SCRUB_BYTES_PER_S,
+        scrub_row_bytes_per_s=SCRUB_ROW_BYTES_PER_S,
     )
 
 

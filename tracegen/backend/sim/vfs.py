@@ -7,7 +7,7 @@ wrote. The harness switches on faults: no space, errors, bit rot, slowness.
 import errno
 import hashlib
 import random
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -113,6 +113,7 @@ class SimDisk:
         self.slowed = 0
         self.rotted: set[str] = set()
         self.removed: set[str] = set()
+        self.on_remove: Callable[[str], None] = lambda file: None
         self._writes_left: int | None = None
         self._is_over = False  # the session has ended, and no other has begun
         self.log_pages_max: int | None = draw.choice(LOG_PAGES)
@@ -226,9 +227,9 @@ class SimDisk:
     def _newest_parts(self) -> Iterator[str]:
         return (name for name in reversed(self._files) if "/parts/" in name and len(self._files[name].content))
 
-    def files(self) -> Iterator[tuple[str, bytes]]:
-        """All files with their content, as a program would read them now."""
-        return ((name, bytes(file.content)) for name, file in self._files.items())
+    def files(self, within: str = "") -> Iterator[tuple[str, bytes]]:
+        """The files with `within` in their names, and their content as a program would read it now."""
+        return ((name, bytes(file.content)) for name, file in self._files.items() if within in name)
 
     def is_rotten(self, digest: str) -> bool:
         """Does the content of this part no longer match its name?"""
@@ -314,6 +315,7 @@ class SimDisk:
         if not self.is_broken_off():
             del self._files[str(file)]
             self.removed.add(file.name)
+            self.on_remove(str(file))
 
     def _check(self) -> None:
         if not self._is_readable:

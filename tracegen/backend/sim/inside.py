@@ -1,0 +1,155 @@
+"""The inside of a running simulated node: what its disks hold, what it believes that they hold, and what it works on.
+
+This is the only module that reads the server's private state. It changes nothing, and judges nothing: see `rest.py`.
+"""
+
+from collections.abc import Iterator, Mapping
+from functools import cached_property
+from pathlib import PurePath
+from typing import NamedTuple
+
+import apsw
+
+from impl.background import BackgroundTask
+from impl.cluster.marks import Marks
+from impl.model import SYSTEM_START, Register
+from impl.node.life.running import Running
+from impl.storage import database
+from impl.storage.digests import counted
+from impl.storage.disks import Disks
+from impl.storage.rows import RottenRows
+from impl.storage.store import RegisterStore
+from impl.storage.uses import Part
+
+
+class Row(NamedTuple):
+    """A register as the disk has it; `register` is None if the row has rotted."""
+
+    path: str
+    slot: int
+    register: Register | None
+
+
+class Use(NamedTuple):
+    """A head names a part. `is_archived`: only as its current body, of which the archive keeps a copy for good."""
+
+    path: str
+    is_archived: bool
+
+
+class Copy(NamedTuple):
+    """Something that a node keeps both in memory and on a disk."""
+
+    what: str
+    in_memory: object
+    on_disk: object
+
+
+def part_in(file: str) -> Part | None:
+    """The slot and digest of the part in a file; None if it is another kind of file."""
+    *_, slot, folder, digest = PurePath(file).parts
+    return (int(slot), digest) if folder == "parts" else None
+
+
+class Inside:
+    """A node at one instant. Disks that are out of service, or cannot be read just now, are left out."""
+
+    def __init__(self, running: Running) -> None:
+        self.running = running
+        store = running._store
+        assert isinstance(store, Disks | RegisterStore)
+        self._store = store
+        self._all = store._all if isinstance(store, Disks) else (store,)
+
+    @property
+    def is_whole(self) -> bool:
+        """Are all disks in service?"""
+        return not any(store.is_failed for store in self._all)
+
+    @property
+    def slots_behind(self) -> int:
+        """The number of slots that it has not caught up on after a lost disk."""
+        return len(self._store.behind)
+
+    @property
+    def background(self) -> list[BackgroundTask]:
+        """Its background tasks, started or not."""
+        return self.running.background._tasks
+
+    @property
+    def marks(self) -> Mapping[str, int]:
+        """The high-water marks that it knows, by disk name."""
+        marks = self._all[0]._rising
+        assert isinstance(marks, Marks)
+        return marks.all()
+
+    @property
+    def marks_on_disk(self) -> Mapping[str, int]:
+        """The marks of other nodes that it has written down."""
+        return self._store.known_marks
+
+    def cached(self, path: str) -> Register | None:
+        """The register of a path, if it is in memory."""
+        entries = (store._cache._entries.get(path) for store in self._all if not store.is_failed)
+        return next((entry[0] for entry in entries if entry is not None), None)
+
+    @cached_property
+    def rows(self) -> list[Row]:
+        """All rows on its disks."""
+        return [row for store in self._all for row in _rows(store)]
+
+    def uses(self, slot: int | None = None) -> dict[Part, list[Use]]:
+        """The parts that the heads of objects name, in one slot or in all."""
+        uses: dict[Part, list[Use]] = {}
+        rows = self.rows if slot is None else [row for store in self._all for row in _rows(store, slot)]
+        for path, at, register in rows:
+            if register is None or register.head is None or path.startswith(SYSTEM_START):
+                continue
+            head = register.head
+            is_archived = not head.version and register.is_settled and register.archived >= head.generation
+            for ref in head.parts:
+                uses.setdefault((at, ref.digest), []).append(Use(path, is_archived))
+            for ref in (ref for version in head.older for ref in version.parts):
+                uses.setdefault((at, ref.digest), []).append(Use(path, False))
+        return uses
+
+    def copies(self) -> Iterator[Copy]:
+        """All that it keeps twice. The two are equal unless a commit is under way, or a row has rotted."""
+        backlog = self._store.backlog
+        waiting = zip(*(database.waiting(store._connection) for store in self._all), strict=True)
+        yield Copy("backlog", (backlog.registers, backlog.size_bytes, backlog.set_aside), tuple(map(sum, waiting)))
+        for store in self._all:
+            connection = store._connection
+            digests = {slot: digest for slot, digest in store.digests._digests.items() if digest}
+            yield Copy(f"slot digests of disk {store.disk}", digests, counted(database.accepted(connection)))
+            yield Copy(f"floors of disk {store.disk}", store._floors, dict(database.floors(connection)))
+        for path, _, register in self.rows:
+            if (cached := self.cached(path)) is not None:
+                yield Copy(f"register of {path}", cached, register)
+
+    def held(self) -> dict[str, int]:
+        """How much requests hold of each resource. A cache holds what it counts beyond the sizes of its entries."""
+        held = self.running.in_use.now()
+        for store in self._all:
+            cache = store._cache
+            held[f"jobs of disk {store.disk}"], held[f"bytes of jobs of disk {store.disk}"] = store.queued
+            held[f"paths of disk {store.disk}"] = len(store._in_flight) + len(store._cold)
+            held[f"cache of disk {store.disk}"] = cache.size[1] - sum(size for _, size in cache._entries.values())
+        return held
+
+
+def _rows(store: RegisterStore, slot: int | None = None) -> list[Row]:
+    if store.is_failed:
+        return []
+    query = "SELECT path, slot FROM registers WHERE ?1 IS NULL OR slot = ?1 ORDER BY path"
+    try:
+        return [Row(path, at, _read(store, path)) for path, at in list(store._connection.execute(query, (slot,)))]
+    except apsw.Error:
+        return []
+
+
+def _read(store: RegisterStore, path: str) -> Register | None:
+    try:
+        return database.read(store._connection, path)
+    except RottenRows:
+        return None

@@ -1,0 +1,120 @@
+"""Scales the server's built-in limits down, so that a run with a dozen small objects reaches them.
+
+A second page, a full queue or a body of several parts takes thousands of objects or megabytes in production, and so
+bugs hide there. FoundationDB's simulator randomises its knobs for the same reason. No promise may depend on a limit's
+value: the server only gets slower, or sheds load sooner.
+"""
+
+import random
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from typing import Final
+
+from impl.storage.queries import Queries
+from tracegen.scenario import Scenario
+
+SMALL_SHARE: Final = 0.6
+"""Each limit is small in this share of the runs with small limits: one that is always reached would hide others."""
+PIECE_BYTES: Final = 33_000
+"""Bodies travel in pieces of this size, and a small part has two of them: just over what a head can hold."""
+FEW_KEYS: Final = 40
+"""With more keys, short scans would make lists too slow for clients."""
+SHORT_SCAN_BYTES: Final = 400
+"""One or two paths, so that each node's answer to a scan ends at another one."""
+
+_PAGE: Final = (2, 3, 5)
+_AT_ONCE: Final = (1, 2)
+_SLOTS: Final = (7, 24)
+_PIECE: Final = (PIECE_BYTES,)
+SMALL: Final[Mapping[str, Mapping[str, tuple[int, ...]]]] = {
+    "impl.model": {"PART_BYTES": (2 * PIECE_BYTES,)},
+    "impl.api.s3.bucket.listing": {"SEEK_ITEMS": _PAGE},
+    "impl.api.s3.bucket.lists": {"VERSION_PATHS_MAX": _PAGE},
+    "impl.api.s3.object.multipart": {"_PAGE": _PAGE},
+    "impl.api.s3.object.upload_registers": {"_PAGE": _PAGE, "DELETES_AT_ONCE_MAX": _AT_ONCE},
+    "impl.cluster.channel": {"PENDING_MAX": (32,)},
+    "impl.cluster.serving": {"PARTS_AT_ONCE_MAX": _AT_ONCE},
+    "impl.cluster.wire": {"PIECE_BYTES": _PIECE, "RECORD_BYTES": (500,)},
+    "impl.node.archiving.archivist": {"PAGE_MAX": _PAGE, "WAITS_MAX": (8,), "SETTLING_MAX": (8,)},
+    "impl.node.archiving.evictor": {"PAGE": _PAGE, "SLOTS_AT_ONCE": _SLOTS, "FILES_MAX": _PAGE},
+    "impl.node.archiving.importer": {"AT_ONCE": _AT_ONCE},
+    "impl.node.archiving.refusals": {"PAGE": _PAGE},
+    "impl.node.life.rejoiner": {"PATHS_MAX": _PAGE, "REJOINS_AT_ONCE_MAX": _AT_ONCE},
+    "impl.node.limits": {
+        "PATH_WAITERS_MAX": _AT_ONCE,
+        "LEASES_MAX": _AT_ONCE,
+        "LEASE_BYTES_MAX": (1000,),
+        "ROUNDS_BLOCK": (2, 10),
+        "BEHIND_BYTES_MAX": (4 * PIECE_BYTES,),
+    },
+    "impl.node.replica.deletions": {"PAGE": _PAGE, "WAITING_MAX": _AT_ONCE},
+    "impl.node.replica.replica": {"ACCEPTING_MAX": (4,)},
+    "impl.node.request.cutting": {"CUT_BYTES_MIN": _PIECE},
+    "impl.node.request.lent_part": {"PIECE_BYTES": _PIECE},
+    "impl.node.request.lister": {"READS_AT_ONCE_MAX": _AT_ONCE, "SCAN_LIMIT_MAX": _PAGE},
+    "impl.node.request.read_repair": {"NOTICES_MAX": _AT_ONCE, "HEALING_MAX": _AT_ONCE},
+    "impl.node.upkeep.garbage_collector": {
+        "PAGE": _PAGE,
+        "UPLOADS_PAGE": _PAGE,
+        "FILES_MAX": (8,),
+        "SLOTS_AT_ONCE": _SLOTS,
+        "MISSING_MAX": _PAGE,
+    },
+    "impl.node.upkeep.healer": {"PATHS_MAX": _PAGE, "HEALS_AT_ONCE_MAX": _AT_ONCE},
+    "impl.node.upkeep.recoverer": {"AT_ONCE_MAX": _AT_ONCE, "BATCH": _PAGE},
+    "impl.node.upkeep.scrubber": {"ROWS_PAGE": _PAGE, "SLOTS_AT_ONCE": _SLOTS, "REMEMBER_S": (1,)},
+    "impl.node.upkeep.tombstone_collector": {"PAGE": _PAGE, "COLLECTS_AT_ONCE_MAX": _AT_ONCE, "WATCHED_MAX": (8,)},
+    "impl.storage.commits": {"GROUP_JOBS_MAX": _AT_ONCE, "QUEUE_JOBS_MAX": (12,)},
+    "impl.storage.database": {"PROMISED_BLOCK": (1, 8)},
+    "impl.storage.registers": {"READS_MAX": (12,)},
+    "impl.storage.rows": {"LONG_HEAD_BYTES": (200,)},
+    "impl.storage.scans": {"DELETIONS_MAX": _PAGE, "SCAN_BYTES_MAX": (4 * SHORT_SCAN_BYTES,)},
+    "impl.storage.uses": {"RECENT_MAX": _PAGE, "UNUSED_MAX": (8,)},
+    "impl.trace": {"BUFFER_BYTES_MAX": (1000,)},
+}
+"""module -> constant -> the values that it may get."""
+_IMPORTERS: Final = ("impl.", "tracegen.backend.sim.")
+
+
+def draw_small(seed: int) -> dict[tuple[str, str], int]:
+    """The limits that are small with this seed, by module and name. Adding a limit does not change the others."""
+    drawn = {}
+    for module, limits in SMALL.items():
+        for name, values in limits.items():
+            chance = random.Random(f"{seed}/{module}.{name}")
+            if chance.random() < SMALL_SHARE:
+                drawn[module, name] = chance.choice(values)
+    return drawn
+
+
+@contextmanager
+def limits_of(scenario: Scenario, seed: int) -> Iterator[None]:
+    """Within this context, all of the server's code in this process has the limits of this run."""
+    changes: list[tuple[object, str, int]] = []
+    if len(scenario.keys) <= FEW_KEYS and random.Random(f"{seed}/scans").choice((False, True)):
+        changes.append((Queries, "scan_bytes_max", SHORT_SCAN_BYTES))
+    if scenario.cluster.limits == "small":
+        for (module, name), value in draw_small(seed).items():
+            changes += [(holder, name, value) for holder in _holders(module, name)]
+    usual = [(holder, name, getattr(holder, name)) for holder, name, _ in changes]
+    try:
+        for holder, name, value in changes:
+            setattr(holder, name, value)
+        yield
+    finally:
+        for holder, name, value in usual:
+            setattr(holder, name, value)
+
+
+def _holders(module: str, name: str) -> list[object]:
+    """The module that defines a constant, and those that have imported it. None if a mutant has removed it."""
+    value = vars(sys.modules[module]).get(name)
+    if value is None:
+        return []
+    return [
+        each
+        for other, each in list(sys.modules.items())
+        if other.startswith(_IMPORTERS) and vars(each).get(name) is value
+        if other == module or name not in getattr(each, "__annotations__", ())
+    ]
