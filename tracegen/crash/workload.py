@@ -38,7 +38,7 @@ LOG_PAGES_MAX: Final = 10
 CACHE_BYTES: Final = 1 << 20
 NEVER: Final = 1 << 30
 ARCHIVE: Final = "archive"
-KEYS: Final = ("one", "one/two")
+KEYS: Final = ("one", "one/two", "one-two")
 WRITES: Final = 3
 CONFIGURATION: Final = b"what the nodes of a cluster have agreed on"
 
