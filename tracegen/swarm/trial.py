@@ -19,8 +19,7 @@ from tracegen.errors import HarnessError
 from tracegen.nemesis.inject import Injection
 from tracegen.places import RunPlaces
 from tracegen.scenario import Scenario
-from tracegen.swarm.draw import draw
-from tracegen.swarm.patience import asks_for_patience, hanging
+from tracegen.swarm.corners import scenario_of
 from tracegen.watch.findings import By, look
 from tracegen.watch.reached import Reached
 
@@ -78,7 +77,7 @@ def try_seed(
 
 def _look_at(seed: int, scenario: Scenario | None, mutants: Sequence[str], places: RunPlaces) -> Outcome:
     try:
-        scenario = scenario or (hanging(seed) if asks_for_patience(seed) else draw(seed))
+        scenario = scenario or scenario_of(seed)
         report = simulate(scenario, seed, places, mutants=mutants)
         findings = look(places, report)
     except HarnessError as error:

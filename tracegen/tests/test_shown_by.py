@@ -11,19 +11,44 @@ from tracegen.swarm.trial import try_seed
 pytestmark = pytest.mark.simulations
 
 SHOWN_BY: Final = {
+    "breaker-unknown-results": "retries-in-an-outage",
+    "deleted-names-nothing": "old-versions-kept",
     "evict-copied-by-upload": "evict-copied-parts",
+    "evicting-unused-since": "evict-beside-reuse",
     "failed-after-sent": "answers-lost",
     "fetched-unchecked": "overwritten-while-fetched",
+    "floor-of-a-slot": "forget-and-restart",
     "forget-while-importing": "archive-taken-over",
+    "healing-last-page": "catch-up-unaided",
     "held-is-unused": "parts-collected-early",
     "import-listed-only": "archive-taken-over",
     "import-over-deleted": "archive-taken-over",
     "import-over-newer": "archive-taken-over",
+    "imported-window-etag": "imported-and-overwritten",
+    "imported-window-range": "import-beside-writes",
+    "link-lost-while-sending": "transfers-broken-off",
     "mark-before-commit": "full-then-killed",
+    "merging-marks": "forget-and-restart",
+    "own-disk-never-times-out": "own-disk-hangs",
+    "part-requests-in-progress": "evict-beside-reuse",
+    "parts-as-they-land": "transfers-broken-off",
+    "parts-page-of-several-disks": "old-versions-kept",
+    "recovering-lost-registers": "rot-while-cut-off",
+    "refused-gives-turn-back": "queues-overflow",
+    "registers-with-parts": "old-versions-kept",
+    "rejoining-paths": "rejoin-under-faults",
+    "rejoining-quorum": "rejoin-under-faults",
+    "reserve-lent": "deletes-on-full-disks",
+    "same-size-same-body": "queues-overflow",
+    "scan-disks-in-service": "lists-with-a-failed-disk",
+    "scrub-place-order": "rot-while-cut-off",
+    "settling-since": "retries-in-an-outage",
+    "shipping-slot-while-paused": "retries-in-an-outage",
     "slow-archive-is-fine": "archive-hangs",
     "uploads-never-ended": "uploads-cut-short",
+    "write-through-outcomes": "retries-in-an-outage",
 }
-SEEDS: Final = range(1, 5)
+SEEDS: Final = range(1, 9)
 """A kill between two steps depends on chance."""
 
 

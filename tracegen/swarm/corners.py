@@ -1,0 +1,30 @@
+"""Chooses the scenario of a seed. Most seeds draw one; some take one of the group "corners", in rotation.
+
+A corner needs several settings and faults to coincide, which independent draws bring about too seldom. The seed still
+decides its limits, its timing and what clients do.
+"""
+
+from dataclasses import replace
+from functools import cache
+from typing import Final
+
+from tracegen.scenario import SCENARIOS, Scenario, load
+from tracegen.swarm.draw import draw
+from tracegen.swarm.patience import asks_for_patience, hanging
+
+GROUP: Final = "corners"
+EVERY: Final = 3
+"""One in this many seeds."""
+
+
+@cache
+def corners() -> tuple[Scenario, ...]:
+    """The scenarios of the group, by name."""
+    return tuple(each for each in map(load, sorted(SCENARIOS.glob("*.toml"))) if each.group == GROUP)
+
+
+def scenario_of(seed: int) -> Scenario:
+    """The scenario that the swarm simulates with this seed."""
+    if seed % EVERY == 0:
+        return replace(corners()[seed // EVERY % len(corners())], seed=seed)
+    return hanging(seed) if asks_for_patience(seed) else draw(seed)
