@@ -152,6 +152,9 @@ def mutants(
         list[Path] | None,
         typer.Option("--patch", help="Only the mutant in this file: TOML as in tracegen/mutants/patches, or a diff."),
     ] = None,
+    together: Annotated[
+        bool, typer.Option("--together", help="With sim: mutants share runs; faster for many, but may miss some.")
+    ] = False,
     auto: Annotated[
         bool, typer.Option("--auto", help="Generate mutants from the server's source; simulate until each is caught.")
     ] = False,
@@ -194,7 +197,9 @@ def mutants(
         check_backend(backend)
         chosen = [*(only or ()), *map(str, patch or ())]
         if backend == "sim":
-            raise typer.Exit(hunt_mutants(chosen, parse_seeds(seeds or "1..200"), jobs, runs, as_json))
+            raise typer.Exit(
+                hunt_mutants(chosen, parse_seeds(seeds or "1..200"), jobs, runs, as_json, together=together)
+            )
         for name in chosen:
             catalogue.changes_of([name])
         honest = parse_seeds(seeds or ("" if chosen else "1..8"))

@@ -22,6 +22,7 @@ from typing import Final, Literal
 import msgspec
 
 from tracegen.errors import HarnessError
+from tracegen.mutants.groups import Place
 from tracegen.mutants.start import NotFoundOnce, changed
 from tracegen.watch.findings import By
 
@@ -52,6 +53,11 @@ class Mutant(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     @property
     def files(self) -> tuple[str, ...]:
         return tuple(dict.fromkeys(change.file for change in self.change))
+
+    def places(self) -> list[Place]:
+        """Where its changes are in the source."""
+        starts = ((each, (SOURCES / each.file).read_text(encoding="utf-8").find(each.find)) for each in self.change)
+        return [Place(change.file, start, start + len(change.find)) for change, start in starts]
 
 
 @cache

@@ -6,7 +6,6 @@ certain bug.
 
 import gc
 import shutil
-import time
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor, as_completed
 from functools import partial
@@ -18,12 +17,15 @@ import msgspec
 
 from tracegen.backend.choice import can_do
 from tracegen.mutants import catalogue
+from tracegen.mutants.groups import Group, culprits, grouped
 from tracegen.scenario import Scenario, find, names
 from tracegen.swarm.pool import CHUNK_SEEDS, begin
-from tracegen.swarm.trial import try_seed
+from tracegen.swarm.trial import Outcome, try_seed
 from tracegen.watch.findings import By
 
 SCENARIO_SEEDS: Final = (1, 2)
+GROUP_GROWTH: Final = 6
+"""Groups grow by this many mutants with each run, as those that are left fail more and more seldom."""
 
 
 class Hunt(msgspec.Struct, frozen=True, kw_only=True):
@@ -48,6 +50,27 @@ class Hunt(msgspec.Struct, frozen=True, kw_only=True):
     run: str = ""
     crashes: tuple[str, ...] = ()
 
+    def after(self, outcome: Outcome, mutants: int) -> "Hunt":
+        """This hunt after one more run, whose time that many mutants have shared."""
+        crashes = (f"seed {outcome.seed}: {outcome.found[0]}",) if outcome.is_crash and mutants == 1 else ()
+        seconds = round(self.seconds + outcome.seconds / mutants, 3)
+        return msgspec.structs.replace(
+            self, events=self.events + outcome.events, seconds=seconds, crashes=self.crashes + crashes
+        )
+
+    def caught(self, outcome: Outcome, tried: int, scenario: Scenario | None) -> "Hunt":
+        """This hunt, ended by a run that has caught its mutant."""
+        return msgspec.structs.replace(
+            self,
+            tried=tried,
+            seed=outcome.seed,
+            scenario="" if scenario is None else scenario.name,
+            by=outcome.by,
+            first_refused=outcome.first_refused,
+            why=outcome.found[0],
+            run=outcome.kept,
+        )
+
 
 def shipped() -> tuple[Scenario, ...]:
     """The scenarios that come with the harness and can be simulated, except those made for one mutant."""
@@ -60,38 +83,39 @@ def hunt(mutant: str, seeds: Sequence[int], keep: Path, scenarios: Sequence[Scen
 
     If no seed reveals it, try these scenarios, with a few seeds each.
     """
-    began_s = time.monotonic()
-    kept = keep / Path(mutant).stem
-    shutil.rmtree(kept, ignore_errors=True)
-    events = 0
-    crashes: list[str] = []
-    bug = catalogue.find(mutant)
-    about = Hunt(
-        mutant=mutant, breaks=bug.breaks, where=bug.files, tried=len(seeds) + len(SCENARIO_SEEDS) * len(scenarios)
-    )
+    (found,) = hunt_together([mutant], seeds, keep, scenarios)
+    return found
+
+
+def hunt_together(
+    mutants: Sequence[str], seeds: Sequence[int], keep: Path, scenarios: Sequence[Scenario] = ()
+) -> Iterator[Hunt]:
+    """Like `hunt`, for mutants that share their runs (`mutants/groups.py`). Yields results as they are completed."""
     attempts: list[tuple[int, Scenario | None]] = [(seed, None) for seed in seeds]
-    attempts += [(seed, scenario) for scenario in scenarios for seed in SCENARIO_SEEDS]
+    attempts += [(seed, scenario) for seed in SCENARIO_SEEDS for scenario in scenarios]
+    bugs = {mutant: catalogue.find(mutant) for mutant in mutants}
+    places = {mutant: bug.places() for mutant, bug in bugs.items()}
+    left = {mutant: Hunt(mutant=mutant, breaks=bug.breaks, where=bug.files, tried=0) for mutant, bug in bugs.items()}
+
+    def fails(seed: int, scenario: Scenario | None, group: Group) -> Outcome | None:
+        kept = keep / (Path(group[0]).stem + ("-and-others" if group[1:] else ""))
+        outcome = try_seed(seed, group, kept, scenario=scenario)
+        if group[1:]:
+            shutil.rmtree(kept, ignore_errors=True)
+        for mutant in group:
+            left[mutant] = left[mutant].after(outcome, len(group))
+        return outcome if outcome.found else None
+
+    for mutant in mutants:
+        shutil.rmtree(keep / Path(mutant).stem, ignore_errors=True)
     for tried, (seed, scenario) in enumerate(attempts, start=1):
-        outcome = try_seed(seed, (mutant,), kept, scenario=scenario)
-        events += outcome.events
-        if tried % CHUNK_SEEDS == 0:
+        for group in grouped({mutant: places[mutant] for mutant in left}, GROUP_GROWTH * tried):
+            for mutant, outcome in culprits(group, partial(fails, seed, scenario)):
+                if set(outcome.by) & set(bugs[mutant].caught_by):
+                    yield left.pop(mutant).caught(outcome, tried, scenario)
+        if left and tried % CHUNK_SEEDS == 0:
             gc.collect()  # worker processes do this only between chunks
-        if outcome.is_crash:
-            crashes.append(f"seed {seed}: {outcome.found[0]}")
-        elif set(outcome.by) & set(bug.caught_by):
-            about = msgspec.structs.replace(
-                about,
-                tried=tried,
-                seed=seed,
-                scenario="" if scenario is None else scenario.name,
-                by=outcome.by,
-                first_refused=outcome.first_refused,
-                why=outcome.found[0],
-                run=outcome.kept,
-            )
-            break
-    seconds = round(time.monotonic() - began_s, 2)
-    return msgspec.structs.replace(about, events=events, seconds=seconds, crashes=tuple(crashes))
+    yield from (msgspec.structs.replace(escaped, tried=len(attempts)) for escaped in left.values())
 
 
 def hunt_all(mutants: Iterable[str], seeds: Sequence[int], keep: Path, jobs: int) -> Iterator[Hunt]:

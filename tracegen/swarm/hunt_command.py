@@ -19,10 +19,12 @@ SOON_SEEDS: Final = 20
 HONEST: Final = "honest"
 
 
-def hunt_mutants(only: Sequence[str], seeds: Sequence[int], jobs: int, runs: Path, as_json: bool) -> int:
+def hunt_mutants(
+    only: Sequence[str], seeds: Sequence[int], jobs: int, runs: Path, as_json: bool, *, together: bool = False
+) -> int:
     """Hunt these mutants, or all and then the honest server. Returns the exit code. Raises HarnessError."""
     # imported here, as it loads the server's code, which users of real processes do not need
-    from tracegen.swarm.hunt import hunt_all
+    from tracegen.swarm.hunt import hunt_all, hunt_together, shipped
     from tracegen.swarm.pool import try_seeds
 
     console = Terminal(stderr=as_json, markup=False)
@@ -31,7 +33,7 @@ def hunt_mutants(only: Sequence[str], seeds: Sequence[int], jobs: int, runs: Pat
         catalogue.changes_of([name])
     hunts: list[Hunt] = []
     with Progress("mutants") as progress:
-        for done in hunt_all(names, seeds, runs, jobs):
+        for done in hunt_together(names, seeds, runs, shipped()) if together else hunt_all(names, seeds, runs, jobs):
             hunts.append(done)
             progress.notify(f"{len(hunts)} of {len(names)}, {done.mutant} last")
             if done.seed is None:
