@@ -125,6 +125,8 @@ def read_result(answer: Answer, condition: Condition, span: tuple[int, int] | No
             return Result("ok", answer.status, number, etag, deleted=False)
         case 416 if span is not None:
             return _unsatisfiable(answer, span)
+        case 412 if condition == UNCONDITIONAL:
+            return unexpected(answer, "for a read without a condition")
     return None
 
 

@@ -15,7 +15,7 @@ from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
 from impl import metrics
-from impl.errors import AmberioError, ArchiveCorrupted, BadBytes, NeverWritten, NotInArchive
+from impl.errors import AmberioError, ArchiveCorrupted, BadBytes, NeverWritten, NotInArchive, RangeNotSatisfiable
 from impl.model import PART_BYTES, SYSTEM_START, Head, PartRef
 from impl.node.archiving.tier import Tier
 from impl.node.request.uploads import Source
@@ -117,7 +117,10 @@ class Fetcher(Collector):
     async def _fetch(self, path: str, ref: PartRef, offset: int) -> bytes:
         """The bytes of one part. The archive may hold a newer object by now, so the digest is checked."""
         key = self._settings.key_of(path)
-        fetched = await self._archive.get(key, offset, offset + ref.size_bytes)
+        try:
+            fetched = await self._archive.get(key, offset, offset + ref.size_bytes)
+        except RangeNotSatisfiable as error:  # the range is ours, not the client's
+            raise NotInArchive(f"{key} ends before byte {offset}, where part {ref.digest} was") from error
         chunks = [chunk async for chunk in fetched.chunks]
         if await asyncio.to_thread(sha256, chunks) != ref.digest:
             raise ArchiveCorrupted(f"{key} does not have part {ref.digest} at byte {offset}")

@@ -16,7 +16,17 @@ from prometheus_client.registry import Collector
 from impl import metrics
 from impl.archive.settings import Mode, too_long
 from impl.background import BackgroundTask
-from impl.errors import AmberioError, ArchiveRefused, KeyTooLong, NotArchived, OutcomeUnknown
+from impl.errors import (
+    AmberioError,
+    ArchiveChanged,
+    ArchiveRefused,
+    KeyTooLong,
+    NotArchived,
+    NotInArchive,
+    OutcomeUnknown,
+    RangeNotSatisfiable,
+    ReplacedMeanwhile,
+)
 from impl.model import SYSTEM_START, Head
 from impl.node.archiving.archivist import Archivist
 from impl.node.archiving.evictor import Evictor
@@ -157,9 +167,19 @@ class Tiering(Collector):
         """A source for those parts of a path's current version that no replica has."""
         return self._fetcher.source(path, head)
 
-    def imported(self, path: str, slot: int, head: Head, start: int, end: int) -> AsyncIterator[memoryview]:
-        """The bytes [start, end) of an imported body."""
-        return self._fetcher.imported(path, slot, head, start, end)
+    async def imported(self, path: str, slot: int, head: Head, start: int, end: int) -> AsyncIterator[memoryview]:
+        """The bytes [start, end) of an imported body.
+
+        Raises ReplacedMeanwhile if the archive no longer has it because of a newer write of this cluster.
+        """
+        try:
+            async for piece in self._fetcher.imported(path, slot, head, start, end):
+                yield piece
+        except (ArchiveChanged, NotInArchive, RangeNotSatisfiable):
+            now = await self.look_for(path)
+            if now is not None and now.is_imported:
+                raise
+            raise ReplacedMeanwhile(f"{path!r} was replaced while its body was read; ask again") from None
 
     async def look_for(self, path: str) -> Head | None:
         """The head of a path, imported now if the import has not reached it yet."""

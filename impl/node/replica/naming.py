@@ -35,7 +35,6 @@ from impl.errors import (
     DiskFull,
     NotInArchive,
     NotReady,
-    RangeNotSatisfiable,
     RegisterLost,
 )
 from impl.model import NULL_VERSION, SYSTEM_START, VIRGIN, Head, PartRef, Register
@@ -121,7 +120,7 @@ class Naming:
         async def either(ref: PartRef) -> bytes:
             try:
                 return await of_head(ref)
-            except (NotInArchive, ArchiveCorrupted, RangeNotSatisfiable):
+            except (NotInArchive, ArchiveCorrupted):
                 return await of_own(ref)
 
         return either
