@@ -104,7 +104,7 @@ def hunt_together(
             shutil.rmtree(kept, ignore_errors=True)
         for mutant in group:
             left[mutant] = left[mutant].after(outcome, len(group))
-        return outcome if outcome.found else None
+        return outcome if outcome.found and _honest_passes(seed, scenario, keep) else None
 
     for mutant in mutants:
         shutil.rmtree(keep / Path(mutant).stem, ignore_errors=True)
@@ -116,6 +116,17 @@ def hunt_together(
         if left and tried % CHUNK_SEEDS == 0:
             gc.collect()  # worker processes do this only between chunks
     yield from (msgspec.structs.replace(escaped, tried=len(attempts)) for escaped in left.values())
+
+
+_passes: Final[dict[tuple[int, str], bool]] = {}
+
+
+def _honest_passes(seed: int, scenario: Scenario | None, keep: Path) -> bool:
+    """A run that fails without any mutant would seem to catch them all. It is kept, and counts for none."""
+    attempt = seed, repr(scenario)
+    if attempt not in _passes:
+        _passes[attempt] = not try_seed(seed, (), keep / "honest", scenario=scenario).found
+    return _passes[attempt]
 
 
 def hunt_all(mutants: Iterable[str], seeds: Sequence[int], keep: Path, jobs: int) -> Iterator[Hunt]:

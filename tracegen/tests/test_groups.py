@@ -1,11 +1,15 @@
 """Mutants that share their runs are caught only by a run of their own, and at less cost."""
 
 from itertools import combinations
+from pathlib import Path
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from tracegen.mutants.groups import Group, Place, culprits, grouped
+from tracegen.swarm import hunt
+from tracegen.swarm.trial import Outcome
 
 MUTANTS = tuple(f"m{number}" for number in range(32))
 places = st.builds(
@@ -42,3 +46,15 @@ def test_the_mutants_that_fail_a_run_are_found_with_a_few_runs_each(guilty: set[
 
 def test_two_mutants_that_fail_a_run_only_together_are_not_caught() -> None:
     assert list(culprits(MUTANTS, lambda group: {"m0", "m1"} <= set(group) or None)) == []
+
+
+@pytest.mark.parametrize("honest_fails", [False, True])
+def test_a_run_that_fails_with_the_honest_server_too_catches_no_mutant(
+    honest_fails: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def try_seed(seed: int, mutants: Group, keep: Path, scenario: None) -> Outcome:
+        return Outcome(seed=seed, found=("wrong",), by=("trace",)) if mutants or honest_fails else Outcome(seed=seed)
+
+    monkeypatch.setattr(hunt, "try_seed", try_seed)
+    monkeypatch.setattr(hunt, "_passes", {})
+    assert hunt.hunt("accept-below-promise", [1], tmp_path).seed == (None if honest_fails else 1)
