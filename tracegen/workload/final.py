@@ -76,10 +76,11 @@ async def _check_lists(node: str, connection: Connection, shared: Shared) -> str
     wrong = ""
     for _ in range(LIST_TRIES):
         try:
-            wrong = await shared.api.check_lists(connection, shared.prefix, shared.workload.deadline_s)
-        except (Lost, NotSent):
+            wrong = await shared.api.check_lists(connection, shared.prefix, PATIENCE_S)
+        except (Lost, NotSent) as error:
+            wrong = wrong or f"lists are not answered after all faults are healed: {error}"
             continue
         if not wrong:
             return None
         await asyncio.sleep(PAUSE_S)
-    return f"{node}: {wrong}" if wrong else None
+    return f"{node}: {wrong}"
