@@ -20,7 +20,7 @@ class Known(Protocol):
     @property
     def life(self) -> int: ...
     @property
-    def is_born(self) -> bool: ...
+    def is_initialised(self) -> bool: ...
     @property
     def lives(self) -> Mapping[str, int]: ...
     async def learn(self, node: str, life: int) -> None: ...
@@ -36,7 +36,7 @@ class Lives:
     @property
     def own(self) -> int:
         """The life of this node; 0 until it is known."""
-        return self._known.life if self._known.is_born and not self._is_asking else 0
+        return self._known.life if self._known.is_initialised and not self._is_asking else 0
 
     def of(self, node: str) -> int:
         """The latest known life of another node; 0 if none is known."""

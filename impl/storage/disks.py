@@ -51,7 +51,7 @@ def join(
 ) -> tuple[Store, tuple[Path, ...]]:
     """Combine the stores of a node's disks into one; also returns the directory of each slot's disk.
 
-    An empty disk that replaces another stays empty until the node begins a new life with it (`be_born`). Raises
+    An empty disk that replaces another stays empty until the node begins a new life with it (`initialise`). Raises
     ConfigError if these are not the node's disks; DiskFull.
     """
     claims = [store.claim() for store in stores]
@@ -68,7 +68,7 @@ def join(
     life = max(store.life for store in stores)
     for store in stores:
         if 0 < store.life < life:
-            store.be_born(life, ())  # a crash came before all disks had recorded it
+            store.initialise(life, ())  # a crash came before all disks had recorded it
     disk_of_slot = dealt(node_id, membership, total_slots)
     directories = {disk: place.path for disk, place in zip(membership.disks, configured, strict=True)}
     paths = tuple(directories[disk] for disk in disk_of_slot)
@@ -123,8 +123,8 @@ class Disks(Collector):
             self.failed.set()
 
     @property
-    def is_born(self) -> bool:
-        return all(store.is_born for store in self._all)
+    def is_initialised(self) -> bool:
+        return all(store.is_initialised for store in self._all)
 
     def is_lost(self, slot: int) -> bool:
         return self._by_slot[slot].is_lost(slot)
@@ -133,7 +133,7 @@ class Disks(Collector):
     def behind(self) -> frozenset[int]:
         return frozenset().union(*(store.behind for store in self._all))
 
-    def be_born(self, life: int, behind: Collection[int]) -> None:
+    def initialise(self, life: int, behind: Collection[int]) -> None:
         """Begin this life, one disk after the other.
 
         After a crash between two disks, one is still empty. The node then begins yet another life, or the next start
@@ -141,7 +141,7 @@ class Disks(Collector):
         """
         listed = renewed(self._membership)
         for store in self._all:
-            store.be_born(life, [slot for slot in behind if self._by_slot[slot] is store], listed)
+            store.initialise(life, [slot for slot in behind if self._by_slot[slot] is store], listed)
         self.life = life
         self.incarnation = next_incarnation(self.counted, life)
         for store in self._all:

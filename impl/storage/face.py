@@ -245,7 +245,7 @@ class LifeRecord(Counters, Protocol):
     """The latest known life of each other node."""
 
     @property
-    def is_born(self) -> bool:
+    def is_initialised(self) -> bool:
         """Does every disk know the node's life?"""
         ...
 
@@ -253,7 +253,7 @@ class LifeRecord(Counters, Protocol):
         """Is the node's data of this slot missing here? For a node that does not know its life yet."""
         ...
 
-    def be_born(self, life: int, behind: Collection[int]) -> None:
+    def initialise(self, life: int, behind: Collection[int]) -> None:
         """Begin this life durably, with the slots in `behind` marked as lost; before `begin`. Raises DiskFull."""
         ...
 
@@ -312,8 +312,8 @@ class LifeRecord(Counters, Protocol):
 class Store(ReplicaState, ArchiveQueue, ImportedParts, Upkeep, LifeRecord, Protocol):
     """All that a node keeps in its databases. Call its methods on the event loop's thread.
 
-    In this order: `be_born` in a node's first start; `events_left`, to complete the last trace; `begin`; `start`; then
-    everything else; `close` or `abandon`.
+    In this order: `initialise` in a node's first start; `events_left`, to complete the last trace; `begin`; `start`;
+    then everything else; `close` or `abandon`.
     """
 
     counted: int

@@ -64,17 +64,17 @@ class OpenedDisk:
         self._write(lambda: put_claim(self._connection, disk, listed, is_settled=is_settled))
 
     @property
-    def is_born(self) -> bool:
+    def is_initialised(self) -> bool:
         return self.life > 0
 
     def is_lost(self, slot: int) -> bool:
-        return not self.is_born
+        return not self.is_initialised
 
-    def be_born(self, life: int, behind: Collection[int], listed: Sequence[Disk] | None = None) -> None:
+    def initialise(self, life: int, behind: Collection[int], listed: Sequence[Disk] | None = None) -> None:
         """See `face.LifeRecord`. With `listed`, the disk also records these disks, in the same transaction."""
 
         # a disk with data keeps its mark, which may yet show that it is an old copy
-        mark = self.mark if self.is_born else first_mark(life)
+        mark = self.mark if self.is_initialised else first_mark(life)
 
         def write() -> None:
             lives.begin_life(self._connection, life, behind)

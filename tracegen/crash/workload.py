@@ -52,8 +52,8 @@ class Store:
         try:
             layout = Layout(directory)
             self.registers = RegisterStore(layout.database, CACHE_BYTES, log_pages_max=LOG_PAGES_MAX)
-            if not self.registers.is_born:
-                self.registers.be_born(1, ())
+            if not self.registers.is_initialised:
+                self.registers.initialise(1, ())
             self.registers.begin()
             self.registers.start(asyncio.get_running_loop(), NoTrace())
         except BaseException:

@@ -53,7 +53,7 @@ def begin_first_life(store: LifeRecord, node_id: str) -> None:
         raise ConfigError(
             f"a disk of {node_id} is empty, but another one is not, so it is none that is new; start without --init"
         )
-    store.be_born(FIRST, ())
+    store.initialise(FIRST, ())
 
 
 def begin_life(store: LifeRecord, topology: Topology, reported: Collection[int]) -> None:
@@ -63,7 +63,7 @@ def begin_life(store: LifeRecord, topology: Topology, reported: Collection[int])
     if life > FIRST:
         lost = [slot for slot in topology.slots if store.is_lost(slot)]
         log.warning("a disk was lost: what it held is to be caught up", life=life, slots=len(lost))
-    store.be_born(life, lost)
+    store.initialise(life, lost)
 
 
 class Uninitialised:
@@ -115,7 +115,7 @@ class Uninitialised:
         """For operators: why the node does not serve, and which nodes it waits for."""
         silent = [node for node in self._others if node not in self._answers]
         faults = "; ".join(f"{node}: {fault}" for node, fault in self._peers.faults().items() if node in silent)
-        if self._store.is_born:
+        if self._store.is_initialised:
             return (
                 f"{self._node_id} asks the others whether its disks are old copies, and waits a moment for "
                 f"{', '.join(silent)}"

@@ -213,7 +213,7 @@ async def _open_current_disks(start: _Start, undo: ExitStack) -> _OpenedDisks:
     """Open the databases of this node without old copies, and begin a new life if a disk is empty."""
     while True:  # each old copy leaves an empty disk, so this ends
         disks = _open_disks(start, undo, may_lose=True)
-        old = await (_old_copies(start, disks.store) if disks.store.is_born else _be_born(start, disks))
+        old = await (_old_copies(start, disks.store) if disks.store.is_initialised else _be_born(start, disks))
         if not old:
             return disks
         _set_aside(start, disks, old)
@@ -275,7 +275,7 @@ async def _be_born(start: _Start, disks: _OpenedDisks) -> Collection[int]:
         try:
             uninitialised.open()
             lives = await uninitialised.reported_lives()
-            old = {each.disk for each in disks.each if each.is_born}.intersection(uninitialised.old_copies)
+            old = {each.disk for each in disks.each if each.is_initialised}.intersection(uninitialised.old_copies)
             if not old:
                 begin_life(disks.store, uninitialised.topology, lives)
             return old
@@ -308,7 +308,7 @@ def initialise(
     with ExitStack() as undo:
         undo.callback(_lock(start).close)
         store = _open_disks(start, undo).store
-        if not store.is_born:
+        if not store.is_initialised:
             begin_first_life(store, node_id)
 
 
@@ -318,7 +318,7 @@ def accept_copies(settings: Settings, cluster: Cluster, node_id: str, may_migrat
     with ExitStack() as undo:
         undo.callback(_lock(start).close)
         store = _open_disks(start, undo).store
-        if not store.is_born:
+        if not store.is_initialised:
             raise ConfigError(f"a disk of {node_id} is empty: nothing was put back there; start it without --restored")
         store.be_restored(store.life + 1)
 

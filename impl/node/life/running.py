@@ -13,7 +13,7 @@ from impl.cluster.serving import PeerServer
 from impl.node.archiving.importer import OnBucket
 from impl.node.archiving.tiering import Tiering
 from impl.node.in_use import InUse
-from impl.node.life.rooms import Common
+from impl.node.life.wiring import Common
 from impl.node.local import Local
 from impl.node.node import Node
 from impl.node.upkeep.garbage_collector import EndUploads, GarbageCollector

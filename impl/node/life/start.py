@@ -31,8 +31,8 @@ from impl.node.in_use import InUse
 from impl.node.life.opening import Doors, open_node
 from impl.node.life.rejoiner import EVERY_S as REJOIN_EVERY_S
 from impl.node.life.rejoiner import Rejoiner
-from impl.node.life.rooms import Common, Rooms, build, gather
 from impl.node.life.running import Running
+from impl.node.life.wiring import Common, Serving, build, gather
 from impl.node.node import Node
 from impl.node.quorums import Quorums
 from impl.node.replica.deletions import EVERY_S as AGREE_EVERY_S
@@ -77,16 +77,16 @@ async def start_node(
     doors = doors or Doors()
     opened = await open_node(settings, cluster, node_id, log, doors, may_migrate)
     common = gather(settings, topology_of(cluster, node_id, opened.store.incarnation), opened, doors)
-    rooms = build(common, opened.rounds)
+    serving = build(common, opened.rounds)
     quorums = Quorums(common.topology, common.peers)
     status = Status(settings.nodes, common.store, opened.room, common.liveness, common.peers, quorums)
-    tiering = await _tiering(common, rooms) if settings.archive.kind != "none" else None
-    rejoiner = _rejoiner(common, rooms)
-    keeping = _keeping(common, rooms, tiering, opened.room)
-    server = PeerServer(common.endpoint, common.peers, rooms.replica, common.parts)
-    server.on_meet = _on_meet(common, rooms, keeping)
-    rooms.replica.before_reporting = keeping.collector.quiet
-    recoverer = Recoverer(common.store, rooms.coordinator, common.clock)
+    tiering = await _tiering(common, serving) if settings.archive.kind != "none" else None
+    rejoiner = _rejoiner(common, serving)
+    upkeep = _upkeep(common, serving, tiering, opened.room)
+    server = PeerServer(common.endpoint, common.peers, serving.replica, common.parts)
+    server.on_meet = _on_meet(common, serving, upkeep)
+    serving.replica.before_reporting = upkeep.collector.quiet
+    recoverer = Recoverer(common.store, serving.coordinator, common.clock)
     recovering = BackgroundTask("recovering", recoverer.look, recoverer.until_more, rests_first=True)
     rejoining = BackgroundTask("rejoining", rejoiner.look, every(common.clock, REJOIN_EVERY_S), rests_first=False)
     marking = BackgroundTask("marks", common.marks.keep, every(common.clock, MARKS_EVERY_S), rests_first=True)
@@ -94,43 +94,43 @@ async def start_node(
     common.store.raise_marks(common.marks)
     common.marks.on_old_copies = partial(common.store.leave, reason=OLD_COPY)
     # not on a replaced disk, nor on an old copy of one
-    rooms.coordinator.knows_its_claims = lambda: common.store.life == FIRST and common.marks.is_confirmed
-    rooms.reader.on_behind, server.on_behind = keeping.repair.is_behind, keeping.repair.on_report
+    serving.coordinator.knows_its_claims = lambda: common.store.life == FIRST and common.marks.is_confirmed
+    serving.reader.on_behind, server.on_behind = upkeep.repair.is_behind, upkeep.repair.on_report
     seeing_room = BackgroundTask("room", opened.room.look, every(common.clock, ROOM_EVERY_S), rests_first=True)
     await rejoiner.trace_loss()
     common.peers.open()
     marking.start()
     seeing_room.start()
     if tiering is not None:
-        rooms.naming.source = tiering.source
+        serving.naming.source = tiering.source
         tiering.start()
     recovering.start()
     if common.store.behind:
         rejoining.start()
     if settings.healing.enabled:
-        for task in keeping.tasks:
+        for task in upkeep.tasks:
             task.start()
-    in_use = _in_use(common, rooms, server, tiering)
-    upkeep = (recovering, rejoining, marking, seeing_room, *keeping.tasks)
+    in_use = _in_use(common, serving, server, tiering)
+    tasks = (recovering, rejoining, marking, seeing_room, *upkeep.tasks)
     of_archive = (*tiering.tasks, tiering.importer.task) if tiering is not None else ()
     return Running(
         common,
-        Node(common.topology, rooms, tiering, status, common.tracer, clock=common.clock, random=doors.random),
+        Node(common.topology, serving, tiering, status, common.tracer, clock=common.clock, random=doors.random),
         server,
-        keeping.healer,
-        keeping.gc,
+        upkeep.healer,
+        upkeep.gc,
         tiering,
-        tasks=(*upkeep, keeping.repair, rooms.replica),
+        tasks=(*tasks, upkeep.repair, serving.replica),
         in_use=in_use,
-        collectors=(rejoiner, recoverer, quorums, opened.room, in_use, *_collectors(common, keeping, tiering)),
-        background=BackgroundMetrics((*upkeep, *of_archive)),
+        collectors=(rejoiner, recoverer, quorums, opened.room, in_use, *_collectors(common, upkeep, tiering)),
+        background=BackgroundMetrics((*tasks, *of_archive)),
         locks=opened.locks,
     )
 
 
-def _in_use(common: Common, rooms: Rooms, server: PeerServer, tiering: Tiering | None) -> InUse:
+def _in_use(common: Common, serving: Serving, server: PeerServer, tiering: Tiering | None) -> InUse:
     resources: dict[str, Callable[[], int]] = {
-        **rooms.uploads.in_use(),
+        **serving.uploads.in_use(),
         "held_parts": lambda: common.parts.uses.held,
         "parts_for_nodes": lambda: server.parts_in_progress,
     }
@@ -139,19 +139,19 @@ def _in_use(common: Common, rooms: Rooms, server: PeerServer, tiering: Tiering |
     return InUse(resources)
 
 
-def _rejoiner(common: Common, rooms: Rooms) -> Rejoiner:
+def _rejoiner(common: Common, serving: Serving) -> Rejoiner:
     """The recovery after a lost disk; until it is done, this node coordinates nothing."""
     rejoiner = Rejoiner(
-        common.topology, common.store, rooms.coordinator, common.peers, common.tracer, timing=common.timing
+        common.topology, common.store, serving.coordinator, common.peers, common.tracer, timing=common.timing
     )
-    rooms.coordinator.not_ready = rejoiner.not_ready
+    serving.coordinator.not_ready = rejoiner.not_ready
     return rejoiner
 
 
-async def _tiering(common: Common, rooms: Rooms) -> Tiering:
+async def _tiering(common: Common, serving: Serving) -> Tiering:
     """The archive, and everything that works with it."""
     topology, wanted, store, parts = common.topology, common.settings.archive, common.store, common.parts
-    reader, liveness, clock = rooms.reader, common.liveness, common.clock
+    reader, liveness, clock = serving.reader, common.liveness, common.clock
     was_there = bool(await store.recall(key_of(wanted)))
     tier = Tier(await common.doors.archive(wanted, was_there), wanted)
     reach = Reach(tier, store, was_there)
@@ -161,7 +161,7 @@ async def _tiering(common: Common, rooms: Rooms) -> Tiering:
         tier,
         store,
         reader,
-        rooms.uploads,
+        serving.uploads,
         fetcher,
         peers=common.peers,
         tracer=common.tracer,
@@ -173,10 +173,10 @@ async def _tiering(common: Common, rooms: Rooms) -> Tiering:
         topology, wanted, store, shipper, refusals, records, reach=reach, liveness=liveness, clock=clock
     )
     evictor = Evictor(
-        topology, store, parts, rooms.lister, common.tracer, clock=clock, above_bytes=wanted.evict_above_bytes
+        topology, store, parts, serving.lister, common.tracer, clock=clock, above_bytes=wanted.evict_above_bytes
     )
     importer = Importer(
-        topology, tier, reader, rooms.coordinator, scan=common.settings.init_scan, liveness=liveness, clock=clock
+        topology, tier, reader, serving.coordinator, scan=common.settings.init_scan, liveness=liveness, clock=clock
     )
     tasks = [
         BackgroundTask("shipping", archivist.ship_due, archivist.until_more, rests_first=False),
@@ -191,7 +191,7 @@ async def _tiering(common: Common, rooms: Rooms) -> Tiering:
 
 
 @dataclass(frozen=True)
-class _Keeping:
+class _Upkeep:
     """The background tasks that maintain this node's data."""
 
     healer: Healer
@@ -204,19 +204,19 @@ class _Keeping:
     tasks: Sequence[BackgroundTask]
 
 
-def _keeping(common: Common, rooms: Rooms, tiering: Tiering | None, room: Room) -> _Keeping:
+def _upkeep(common: Common, serving: Serving, tiering: Tiering | None, room: Room) -> _Upkeep:
     topology, healing, clock, timing = common.topology, common.settings.healing, common.clock, common.timing
-    healer = Healer(topology, common.store, rooms.naming, rooms.coordinator, common.peers, timing=timing)
-    collector = _tombstone_collector(common, rooms, tiering)
+    healer = Healer(topology, common.store, serving.naming, serving.coordinator, common.peers, timing=timing)
+    collector = _tombstone_collector(common, serving, tiering)
     agreement = DeletionAgreement(topology, common.store, common.peers, clock=clock, timing=timing)
-    rooms.coordinator.on_deleted = agreement.chosen
+    serving.coordinator.on_deleted = agreement.chosen
     repair = ReadRepair(topology, healer, common.peers, clock=clock, timing=timing, is_enabled=healing.enabled)
     gc = GarbageCollector(
         topology,
         common.store,
         common.parts,
-        rooms.uploads,
-        rooms.lister,
+        serving.uploads,
+        serving.lister,
         clock=clock,
         grace_s=healing.parts_grace_s,
         evicts=common.settings.archive.evict_above_bytes > 0,
@@ -237,7 +237,7 @@ def _keeping(common: Common, rooms: Rooms, tiering: Tiering | None, room: Room) 
         topology,
         common.store,
         common.parts,
-        rooms.uploads,
+        serving.uploads,
         clock=clock,
         bytes_per_s=healing.scrub_bytes_per_s,
     )
@@ -251,14 +251,14 @@ def _keeping(common: Common, rooms: Rooms, tiering: Tiering | None, room: Room) 
         BackgroundTask("scrubbing", scrubber.scrub, every(clock, healing.parts_every_s), rests_first=False),
         BackgroundTask("scrubbing rows", row_scrubber.scrub, every(clock, healing.parts_every_s), rests_first=False),
     )
-    return _Keeping(healer, repair, collector, agreement, gc, scrubber, row_scrubber, tasks)
+    return _Upkeep(healer, repair, collector, agreement, gc, scrubber, row_scrubber, tasks)
 
 
-def _on_meet(common: Common, rooms: Rooms, keeping: _Keeping) -> Callable[[str, str, tuple[int, ...] | None], str]:
+def _on_meet(common: Common, serving: Serving, upkeep: _Upkeep) -> Callable[[str, str, tuple[int, ...] | None], str]:
     """The handler for another node's lost disk: discard all replies so far, and trace it (spec: Meet)."""
 
     def discard_replies(node: str, cause: str, slots: tuple[int, ...] | None) -> str:
-        for counting in (rooms.coordinator, rooms.reader, rooms.lister, keeping.collector, keeping.agreement):
+        for counting in (serving.coordinator, serving.reader, serving.lister, upkeep.collector, upkeep.agreement):
             counting.forget_replies()
         causes = (cause,) if cause else ()
         return common.tracer.emit(
@@ -268,12 +268,12 @@ def _on_meet(common: Common, rooms: Rooms, keeping: _Keeping) -> Callable[[str, 
     return discard_replies
 
 
-def _tombstone_collector(common: Common, rooms: Rooms, tiering: Tiering | None) -> TombstoneCollector:
+def _tombstone_collector(common: Common, serving: Serving, tiering: Tiering | None) -> TombstoneCollector:
     archive = common.settings.archive
     return TombstoneCollector(
         common.topology,
         common.store,
-        rooms.replica,
+        serving.replica,
         common.peers,
         clock=common.clock,
         timing=common.timing,
@@ -284,18 +284,18 @@ def _tombstone_collector(common: Common, rooms: Rooms, tiering: Tiering | None) 
     )
 
 
-def _collectors(common: Common, keeping: _Keeping, tiering: Tiering | None) -> tuple[Collector, ...]:
+def _collectors(common: Common, upkeep: _Upkeep, tiering: Tiering | None) -> tuple[Collector, ...]:
     """All Prometheus collectors of this node."""
     return (
         common.store.metrics,
         common.parts,
         LinkMetrics(common.endpoint.counters),
         common.liveness.clocks,
-        HealingMetrics(keeping.healer.total),
-        CollectorMetrics(keeping.collector.total),
-        keeping.gc,
-        keeping.scrubber,
-        keeping.row_scrubber,
-        keeping.repair,
+        HealingMetrics(upkeep.healer.total),
+        CollectorMetrics(upkeep.collector.total),
+        upkeep.gc,
+        upkeep.scrubber,
+        upkeep.row_scrubber,
+        upkeep.repair,
         *(tiering.collectors if tiering is not None else ()),
     )

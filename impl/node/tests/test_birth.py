@@ -51,7 +51,7 @@ def test_beside_a_disk_that_knows_a_later_life_than_the_others_a_new_one_begins_
         return join("n1", configured, stores, len(GROUPS))[0], stores
 
     node, stores = opened()
-    node.be_born(3, ())
+    node.initialise(3, ())
     for store in stores:
         store.abandon()
     (configured[1].path / "registers.db").rename(tmp_path / "lost")

@@ -57,8 +57,8 @@ async def serving(
 ) -> AsyncIterator[Store]:
     """The store of a node from its start to its end."""
     store = engine(directory, cache_bytes)
-    if not store.is_born:
-        store.be_born(1, ())
+    if not store.is_initialised:
+        store.initialise(1, ())
     store.begin()
     store.start(asyncio.get_running_loop(), tracer or Remembering())
     try:

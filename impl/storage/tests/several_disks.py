@@ -39,8 +39,8 @@ class Opened:
             raise
 
     async def __aenter__(self) -> Store:
-        if not self.node.is_born:
-            self.node.be_born(1, ())
+        if not self.node.is_initialised:
+            self.node.initialise(1, ())
         self.node.begin()
         self.node.start(asyncio.get_running_loop(), self.tracer)
         return self.node

@@ -264,8 +264,8 @@ def test_a_slot_that_is_caught_up_promises_no_less_than_was_promised_before(
     other = next(path for path in (f"other/{number}" for number in range(1000)) if slot(path) == lost)
     wanted = Register(Ballot(max(floor, lower), "n2"), NO_BALLOT, vacant(4))
     store = engine(tmp_path, CACHE_BYTES)
-    assert not store.is_born and store.is_lost(lost)
-    store.be_born(2, (lost, (lost + 1) % SLOTS))
+    assert not store.is_initialised and store.is_lost(lost)
+    store.initialise(2, (lost, (lost + 1) % SLOTS))
     store.abandon()
 
     async def catch_up(store: Store) -> None:

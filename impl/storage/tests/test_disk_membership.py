@@ -61,12 +61,12 @@ def test_with_a_disk_that_came_back_empty_a_node_is_uninitialised_and_knows_whic
         with _set_aside(place):
             for _ in range(2):  # to try it again changes nothing
                 again = Opened(of_two)
-                assert (again.node.is_born, again.node.life) == (False, 1)
+                assert (again.node.is_initialised, again.node.life) == (False, 1)
                 for slot, directory in enumerate(again.directories):
                     assert again.node.is_lost(slot) == (directory == place.path)
                 again.kill()
     whole = Opened(of_two)
-    assert whole.node.is_born and not any(map(whole.node.is_lost, range(SLOTS)))
+    assert whole.node.is_initialised and not any(map(whole.node.is_lost, range(SLOTS)))
     whole.kill()
 
 
@@ -77,13 +77,13 @@ def test_a_disk_that_replaces_another_begins_a_life_without_its_slots_and_the_ot
     old = b.path.rename(tmp_path / "old")
     again = Opened(of_two)
     lost = {slot for slot in range(SLOTS) if again.node.is_lost(slot)}
-    again.node.be_born(2, lost)
+    again.node.initialise(2, lost)
     again.kill()
 
     async def serve() -> None:
         opened = Opened([b, a])
         node = opened.node
-        assert (node.is_born, node.life, node.behind, node.incarnation) == (True, 2, frozenset(lost), 2**20 + 1)
+        assert (node.is_initialised, node.life, node.behind, node.incarnation) == (True, 2, frozenset(lost), 2**20 + 1)
         assert {store.disk: store.life for store in opened.stores} == {1: 2, 2: 2}
         async with opened:
             for path in PATHS:
@@ -103,7 +103,7 @@ def test_a_new_life_does_not_raise_the_mark_of_a_disk_with_data_which_would_hide
     replaced.path.rename(tmp_path / "lost")
     again = Opened(of_two)
     before = again.node.marks[1]
-    again.node.be_born(2, ())
+    again.node.initialise(2, ())
     assert again.node.marks == {1: before, 2: first_mark(2)}
     again.kill()
     shutil.rmtree(kept.path)
@@ -122,7 +122,7 @@ def test_an_initialisation_that_crashes_between_two_disks_leaves_an_empty_one_or
     of_two[replaced].path.rename(tmp_path / "old")
     again = Opened(of_two)
     lost = {slot for slot in range(SLOTS) if again.node.is_lost(slot)}
-    real = RegisterStore.be_born
+    real = RegisterStore.initialise
     initialised: list[int] = []
 
     def once(store: RegisterStore, life: int, behind: Collection[int], listed: Sequence[Disk] | None = None) -> None:
@@ -132,8 +132,8 @@ def test_an_initialisation_that_crashes_between_two_disks_leaves_an_empty_one_or
         real(store, life, behind, listed)
 
     with monkeypatch.context() as crashing, pytest.raises(KeyboardInterrupt):
-        crashing.setattr(RegisterStore, "be_born", once)
-        again.node.be_born(2, lost)
+        crashing.setattr(RegisterStore, "initialise", once)
+        again.node.initialise(2, lost)
     again.kill()
 
     after = Opened(of_two)

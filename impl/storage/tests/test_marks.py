@@ -8,6 +8,6 @@ from impl.storage.store import RegisterStore
 
 def test_an_empty_disk_begins_a_later_life_with_a_mark_above_those_of_earlier_ones(tmp_path: Path) -> None:
     store = RegisterStore(tmp_path / "registers.db", 0)
-    store.be_born(3, ())
+    store.initialise(3, ())
     assert store.marks == {1: 2 * MARKS_OF_A_LIFE}
     store.abandon()

@@ -88,14 +88,14 @@ def gather(settings: Settings, topology: Topology, opened: Opened, doors: Doors)
 
 
 @dataclass(frozen=True)
-class Rooms(Requests):
+class Serving(Requests):
     """The parts that serve requests of clients, and those that also serve other nodes."""
 
     naming: Naming
     replica: Replica
 
 
-def build(common: Common, rounds: Rounds) -> Rooms:
+def build(common: Common, rounds: Rounds) -> Serving:
     topology, store, peers, tracer = common.topology, common.store, common.peers, common.tracer
     clock, timing, limits = common.clock, common.timing, common.settings.limits
     uploads = Uploads(
@@ -123,4 +123,4 @@ def build(common: Common, rounds: Rounds) -> Rooms:
     )
     reader = Reader(topology, replica, coordinator, peers, tracer, clock=clock, timing=timing)
     lister = Lister(topology, store, reader, peers, tracer, timing=timing)
-    return Rooms(coordinator, reader, lister, uploads, naming, replica)
+    return Serving(coordinator, reader, lister, uploads, naming, replica)
