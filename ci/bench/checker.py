@@ -4,15 +4,16 @@
 JVMs held together. On other machines, or beside other work, read the figures as ratios.
 """
 
-import argparse
 import json
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Annotated
+
+import typer
 
 from ci.bench.traces import generate
 
@@ -76,12 +77,13 @@ def _tree_bytes(pid: int) -> int:
     return total
 
 
-def main(argv: Sequence[str] = ()) -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--events", type=int, nargs="*", help="only these sizes")
-    parser.add_argument("--events-a-path", type=int, default=200)
-    parser.add_argument("--repeat", type=int, default=1, help="take the fastest of so many")
-    arguments, others = parser.parse_known_args(argv)
+def main(
+    others: Annotated[list[str] | None, typer.Argument(help="Options for `checker verify`, after --.")] = None,
+    events: Annotated[list[int] | None, typer.Option(help="Only this size (repeatable).")] = None,
+    events_a_path: Annotated[int, typer.Option(help="Events of each path.")] = 200,
+    repeat: Annotated[int, typer.Option(help="Take the fastest of so many runs.")] = 1,
+) -> None:
+    """Time `checker verify` on generated traces of several sizes."""
     print(
         _row(
             "events", "traces", "seconds", "target", "CPU s", "GB", "target", "states", "verdict; seconds of each stage"
@@ -89,11 +91,11 @@ def main(argv: Sequence[str] = ()) -> None:
     )
     with tempfile.TemporaryDirectory(prefix="bench-") as folder:
         for target in TARGETS:
-            if arguments.events and target.events not in arguments.events:
+            if events and target.events not in events:
                 continue
             run_dir = Path(folder) / str(target.events)
-            generate(run_dir, target.events, max(3, target.events // arguments.events_a_path))
-            best = min((measure(run_dir, others) for _ in range(arguments.repeat)), key=lambda each: each.seconds)
+            generate(run_dir, target.events, max(3, target.events // events_a_path))
+            best = min((measure(run_dir, others or ()) for _ in range(repeat)), key=lambda each: each.seconds)
             verdict = best.verdict
             print(
                 _row(
@@ -117,4 +119,4 @@ def _row(*cells: str) -> str:
 
 
 if __name__ == "__main__":
-    main(sys.argv[1:])
+    typer.run(main)

@@ -4,15 +4,16 @@
 (`tracegen.watch.reached.py`); full coverage is what the random seeds reach in all. Each side has a process of its own.
 """
 
-import argparse
 import shutil
 import sys
 import tempfile
-from collections.abc import Sequence
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass, field
 from multiprocessing import get_context
 from pathlib import Path
+from typing import Annotated
+
+import typer
 
 from tracegen.backend.sim.session import simulate
 from tracegen.guide.steer import Guide
@@ -93,16 +94,16 @@ def table(random: Curve, guided: Curve) -> list[str]:
     return lines
 
 
-def main(arguments: Sequence[str] = ()) -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seeds", type=int, default=SEEDS)
-    parser.add_argument("--first", type=int, default=1, help="the first seed")
-    given = parser.parse_args(arguments)
+def main(
+    seeds: Annotated[int, typer.Option(help="How many seeds of each kind.")] = SEEDS,
+    first: Annotated[int, typer.Option(help="The first seed.")] = 1,
+) -> None:
+    """Compare what random and guided seeds reach of the spec."""
     with ProcessPoolExecutor(2, get_context("forkserver")) as pool:
-        sides = [pool.submit(measure, guided, given.seeds, given.first) for guided in (False, True)]
+        sides = [pool.submit(measure, guided, seeds, first) for guided in (False, True)]
         random, guided = (side.result() for side in sides)
     print("\n".join(table(random, guided)))
 
 
 if __name__ == "__main__":
-    main(sys.argv[1:])
+    typer.run(main)

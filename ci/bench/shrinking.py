@@ -4,17 +4,18 @@
 the same machine.
 """
 
-import argparse
 import shutil
 import sys
 import tempfile
 import time
-from collections.abc import Sequence
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass
 from functools import partial
 from multiprocessing import get_context
 from pathlib import Path
+from typing import Annotated
+
+import typer
 
 from tracegen.errors import HarnessError
 from tracegen.mutants import catalogue
@@ -76,17 +77,17 @@ def measure(mutant: str, seeds: int) -> Row:
         shutil.rmtree(room, ignore_errors=True)
 
 
-def main(arguments: Sequence[str] = ()) -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seeds", type=int, default=200, help="how many are tried for each mutant")
-    parser.add_argument("--jobs", type=int, default=2)
-    parser.add_argument("--only", action="append", help="only this mutant (repeatable)")
-    given = parser.parse_args(arguments)
+def main(
+    seeds: Annotated[int, typer.Option(help="How many are tried for each mutant.")] = 200,
+    jobs: Annotated[int, typer.Option(help="Processes at a time.")] = 2,
+    only: Annotated[list[str] | None, typer.Option(help="Only this mutant (repeatable).")] = None,
+) -> None:
+    """Shrink a failing run of each mutant, and print how small it gets."""
     titles = ("operations", "faults", "on", "runs", "seconds", "CPU s")
     print("{:30}{:>5}{:>14}{:>9}   {:9}{:>5}{:>9}{:>7}".format("mutant", "seed", *titles))
     rows = []
-    with ProcessPoolExecutor(given.jobs, get_context("forkserver")) as pool:
-        for row in pool.map(partial(measure, seeds=given.seeds), given.only or catalogue.names()):
+    with ProcessPoolExecutor(jobs, get_context("forkserver")) as pool:
+        for row in pool.map(partial(measure, seeds=seeds), only or catalogue.names()):
             rows.append(row)
             print(row, flush=True)
     small = sum(row.is_small for row in rows)
@@ -99,4 +100,4 @@ def main(arguments: Sequence[str] = ()) -> None:
 
 
 if __name__ == "__main__":
-    main(sys.argv[1:])
+    typer.run(main)

@@ -5,7 +5,6 @@ fast path, takeovers by another coordinator, refusals, conditional writes and qu
 has seen most branches. `python -m ci.bench.traces OUT --events 100000`
 """
 
-import argparse
 import hashlib
 import random
 import sys
@@ -13,6 +12,7 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 import msgspec
+import typer
 
 NODES = ("n1", "n2", "n3")
 WRITE_QUORUM = 2
@@ -357,16 +357,11 @@ def generate(run_dir: Path, events: int, paths: int | None = None, seed: int = 1
     return cluster.events
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("out", type=Path)
-    parser.add_argument("--events", type=int, default=10_000)
-    parser.add_argument("--paths", type=int, default=None)
-    parser.add_argument("--seed", type=int, default=1)
-    arguments = parser.parse_args()
-    events = generate(arguments.out, arguments.events, arguments.paths, arguments.seed)
-    sys.stdout.write(f"{arguments.out}: {events} events\n")
+def main(out: Path, events: int = 10_000, paths: int | None = None, seed: int = 1) -> None:
+    """Generate the traces of an honest cluster."""
+    events = generate(out, events, paths, seed)
+    sys.stdout.write(f"{out}: {events} events\n")
 
 
 if __name__ == "__main__":
-    main()
+    typer.run(main)
