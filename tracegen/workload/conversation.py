@@ -7,6 +7,7 @@ elsewhere.
 import asyncio
 import hashlib
 import random
+import re
 from collections.abc import AsyncIterator, Sequence
 from functools import partial
 from typing import Final
@@ -18,7 +19,7 @@ from tracegen.backend.face import Answer, Connection
 from tracegen.errors import Lost, NotSent
 from tracegen.history import Operation
 from tracegen.workload.client import Shared
-from tracegen.workload.settings_model import lost_setting
+from tracegen.workload.settings_model import DOCUMENTS, lost_setting
 from tracegen.workload.shapes import bare, header
 from tracegen.workload.uploads_model import UploadsModel
 
@@ -139,6 +140,9 @@ async def _in_s3(shared: Shared, one: Connection, other: Connection) -> AsyncIte
         _delete_several(shared, one, bucket),
         _complete_again(shared, one, other, bucket),
         _write_the_null_version_again(shared, one, bucket),
+        _list_on_after_a_deleted_key(shared, one, bucket),
+        _tag_beside_a_write(shared, one, other, bucket),
+        _delete_a_bucket_of_markers(shared, one, f"{bucket}-markers"),
     )
     for exchange in exchanges:
         async for line in exchange:
@@ -210,6 +214,38 @@ async def _write_the_null_version_again(shared: Shared, one: Connection, bucket:
     found = await _ask(shared, one, "GET", f"{bucket}/null")
     if found.body != b"newest":
         yield f"{found.body!r} is current, though the null version was written last"
+
+
+async def _list_on_after_a_deleted_key(shared: Shared, one: Connection, bucket: str) -> AsyncIterator[str]:
+    """A list that continues after a key that is gone has the next key, even if that begins with the other."""
+    await _ask(shared, one, "PUT", f"{bucket}/gone/next", (), b"next")
+    for query in ("versions&key-marker=gone&version-id-marker=999999", "list-type=2&start-after=gone", "marker=gone"):
+        listed = await _ask(shared, one, "GET", f"{bucket}?{query}&prefix=gone")
+        keys = re.findall(rb"<Key>(.*?)</Key>", listed.body)
+        if keys != [b"gone/next"]:
+            yield f"the list with {query} is {listed.status} with the keys {keys}, not only gone/next"
+
+
+async def _tag_beside_a_write(shared: Shared, one: Connection, other: Connection, bucket: str) -> AsyncIterator[str]:
+    """Tag an object while it gets the same bytes with other metadata: in either order, the new metadata stays."""
+    target, tags = f"{bucket}/null", DOCUMENTS["tagging"].format("other").encode()
+    await asyncio.gather(
+        _ask(shared, one, "PUT", target, (("x-amz-meta-age", "new"),), b"newest"),
+        _ask(shared, other, "PUT", f"{target}?tagging", (), tags),
+    )
+    if header(await _ask(shared, one, "GET", target), b"x-amz-meta-age") != "new":
+        yield f"tagging {target} has undone the metadata of a concurrent write"
+
+
+async def _delete_a_bucket_of_markers(shared: Shared, one: Connection, bucket: str) -> AsyncIterator[str]:
+    """A bucket is not empty while it has versions below delete markers."""
+    await _ask(shared, one, "PUT", bucket, (), b"")
+    await _ask(shared, one, "PUT", f"{bucket}?versioning", (), _versioning("Enabled"))
+    await _ask(shared, one, "PUT", f"{bucket}/key", (), b"kept")
+    await _ask(shared, one, "DELETE", f"{bucket}/key")
+    deleted = await _ask(shared, one, "DELETE", bucket)
+    if deleted.status != 409:
+        yield f"{bucket} has a version below a delete marker, and its deletion is answered with {deleted.status}"
 
 
 async def _delete_a_bucket(shared: Shared, one: Connection, other: Connection, bucket: str) -> AsyncIterator[str]:

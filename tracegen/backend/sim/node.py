@@ -206,6 +206,8 @@ class SimNode:
         if running is None:
             raise StruckAgain(f"{self.name} was killed while it started")
         now.running = running
+        now.marks = Inside(running).marks_on_disk
+        self.check_invariants(())
         now.api = NativeApi(running.node)
         s3 = S3Api(running.node, self._settings.s3, None, self.clock)
         of_archive = ArchiveApi(running.node, running.tiering).routes() if running.tiering is not None else ()
