@@ -15,7 +15,8 @@ class RunFile(msgspec.Struct, frozen=True):
     """The part of run.json that the checker reads; a run made by hand may have none.
 
     `operations` counts the clients' operations by outcome, `clients` has the number of each client's last operation,
-    and `stopped` lists the nodes that ended cleanly when the run was over.
+    and `stopped` lists the nodes that ended cleanly when the run was over. `unchecked` is what its final checks
+    left out.
     """
 
     id: str = ""
@@ -24,6 +25,7 @@ class RunFile(msgspec.Struct, frozen=True):
     adequate: bool = True
     inadequate: list[str] = []
     problems: list[str] = []
+    unchecked: list[str] = []
     operations: dict[str, int] = {}
     clients: dict[str, int] = {}
     stopped: list[str] = []

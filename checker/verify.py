@@ -127,7 +127,7 @@ def _verify(run_dir: Path, options: Options, verdict: Verdict, stages: Stages, t
     verdict.problems.extend(run.problems)
     with stages.stage("load"):
         traces = load(run_dir, manifest)
-        verdict.notes.extend(traces.notes)
+        verdict.notes.extend((*run.unchecked, *traces.notes))
     with stages.stage("order"):
         behaviours = by_key(traces, linear_extension(traces, options.order_seed))
     verdict.events = sum(map(len, behaviours))

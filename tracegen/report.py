@@ -23,7 +23,7 @@ class RunReport(msgspec.Struct, frozen=True, kw_only=True):
 
     `load_from_us` is when the clients began, on the run's clock. `stages` are in seconds of real time. `stopped` has
     the nodes that were asked to stop at the end, and did so without a problem. `clients` has the number of each
-    client's last operation.
+    client's last operation. `unchecked` is what the final checks had to leave out.
     """
 
     schema: int = SCHEMA
@@ -45,6 +45,7 @@ class RunReport(msgspec.Struct, frozen=True, kw_only=True):
     kinds: dict[str, int]
     stages: dict[str, float]
     versions: dict[str, str]
+    unchecked: tuple[str, ...] = ()
     load_from_us: int = 0
     stopped: tuple[str, ...] = ()
     clients: dict[str, int] = {}

@@ -112,6 +112,15 @@ async def carry_out(
     return report
 
 
+def _unchecked(scenario: Scenario, backend: str) -> tuple[str, ...]:
+    """What `await_convergence` cannot check in this run."""
+    if not scenario.cluster.heal_every_s:
+        return ("healing is off in this scenario, so replicas were not required to converge",)
+    if scenario.archive.evict_above_bytes and backend != "sim":
+        return ("parts may be evicted in this scenario, so they were not looked for on the disks",)
+    return ()
+
+
 class _Run:
     """The stages of a run, and its results so far."""
 
@@ -245,6 +254,7 @@ class _Run:
             adequate=not inadequate,
             inadequate=inadequate,
             problems=self._problems + strange,
+            unchecked=_unchecked(scenario, backend),
             operations={"total": recorder.operations, **outcomes},
             kinds=dict(recorder.kinds),
             stages=self._seconds,

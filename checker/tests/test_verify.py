@@ -143,6 +143,11 @@ def test_an_inadequate_run_is_not_accepted(lock: LockRun) -> None:
     assert verdict.reasons == ["the run is inadequate: no fault bit"]
 
 
+def test_the_verdict_says_what_the_run_left_unchecked(lock: LockRun) -> None:
+    lock.turns(2)
+    assert "healing is off" in judged(lock, unchecked=["healing is off"]).notes
+
+
 def test_a_refused_trace_stays_refused_in_an_inadequate_run(lock: LockRun) -> None:
     stolen(lock)
     verdict = judged(lock, adequate=False, inadequate=["no fault bit"])
