@@ -11,7 +11,9 @@ from tracegen.swarm.trial import try_seed
 pytestmark = pytest.mark.simulations
 
 SHOWN_BY: Final = {
+    "amendment-guarded-by-etag": "old-versions-kept",
     "breaker-unknown-results": "retries-in-an-outage",
+    "bucket-with-only-markers-is-empty": "old-versions-kept",
     "deleted-names-nothing": "old-versions-kept",
     "evict-copied-by-upload": "evict-copied-parts",
     "evicting-unused-since": "evict-beside-reuse",
@@ -28,6 +30,7 @@ SHOWN_BY: Final = {
     "imported-window-range": "import-beside-writes",
     "link-lost-while-sending": "transfers-broken-off",
     "mark-before-commit": "full-then-killed",
+    "marks-of-others-forgotten-at-restart": "forget-and-restart",
     "merging-marks": "forget-and-restart",
     "own-disk-never-times-out": "own-disk-hangs",
     "part-requests-in-progress": "evict-beside-reuse",
@@ -46,6 +49,7 @@ SHOWN_BY: Final = {
     "shipping-slot-while-paused": "retries-in-an-outage",
     "slow-archive-is-fine": "archive-hangs",
     "uploads-never-ended": "uploads-cut-short",
+    "version-marker-resumes-on-another-key": "old-versions-kept",
     "write-through-outcomes": "retries-in-an-outage",
 }
 SEEDS: Final = range(1, 9)
