@@ -7,7 +7,7 @@ to ship.
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator
 from functools import partial
 from typing import Final, Literal
 
@@ -253,22 +253,24 @@ class Shipper:
 
     async def _put(self, path: str, head: Head, seen: Seen, ship: str) -> None:
         label = labels.label(head, self._cluster_id, ship)
-        await self._archive.put(
-            self._settings.key_of(path),
-            head.body if head.body is not None else self._parts(path, head),
-            content_type=label.content_type,
-            metadata=label.metadata,
-            headers=label.headers,
-            size_bytes=head.size_bytes,
-            if_match=seen.etag,
-            if_absent=not seen.is_present,
-        )
+        async with contextlib.aclosing(self._parts(path, head)) as parts:  # they hold memory, also if the put fails
+            await self._archive.put(
+                self._settings.key_of(path),
+                head.body if head.body is not None else parts,
+                content_type=label.content_type,
+                metadata=label.metadata,
+                headers=label.headers,
+                size_bytes=head.size_bytes,
+                if_match=seen.etag,
+                if_absent=not seen.is_present,
+            )
 
-    async def _parts(self, path: str, head: Head) -> AsyncIterator[bytes]:
+    async def _parts(self, path: str, head: Head) -> AsyncGenerator[bytes, None]:
         slot, group = self._locate(path)
         source = self._fetcher.source(path, head)  # an amended head is shipped again, and its parts may be evicted
-        async for piece in self._uploads.read(slot, group, head, 0, head.size_bytes, source):
-            yield bytes(piece)
+        async with contextlib.aclosing(self._uploads.read(slot, group, head, 0, head.size_bytes, source)) as pieces:
+            async for piece in pieces:
+                yield bytes(piece)
 
     async def _confirm(self, path: str, generation: int, by: Literal["ship", "look"], event: str) -> Shipped:
         """Record, here and on the other replicas, that the archive holds a generation."""

@@ -45,8 +45,12 @@ class Owner:
         task.set_name(self._tasks_made)
         self.tasks.append(task)
         if len(self.tasks) >= self._look_again_at:
-            self.tasks = [task for task in self.tasks if not task.done()]
-            self._look_again_at = 2 * len(self.tasks) + TASKS_KEPT
+            self._look_again_at = 2 * len(self.unfinished()) + TASKS_KEPT
+
+    def unfinished(self) -> "list[asyncio.Task[Any]]":
+        """The tasks that are not done. The others are dropped, and with them whatever their exceptions hold."""
+        self.tasks = [task for task in self.tasks if not task.done()]
+        return self.tasks
 
     def forget(self) -> None:
         """The run is over: close unfinished tasks now, rather than whenever they would be garbage-collected."""

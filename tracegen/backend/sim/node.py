@@ -383,7 +383,7 @@ class SimNode:
 
     def unfinished(self) -> list[str]:
         """Its tasks that should end, and have not."""
-        tasks = [task for task in self.owner.tasks if not task.done()] if self.owner is not None else []
+        tasks = self.owner.unfinished() if self.owner is not None else []
         named = ((getattr(task.get_coro(), "__qualname__", ""), task.get_name()) for task in tasks)
         return [f"{function} (task {number})" for function, number in named if function not in ENDLESS]
 
