@@ -33,7 +33,7 @@ class Hunt(msgspec.Struct, frozen=True, kw_only=True):
 
     `scenario` is the one that reveals it, "" if the seed drew it. `events` is the number of events in all runs.
     `first_refused` is the position of the first refused event in its object's trace, 0 if another check caught the
-    mutant. `crashes` are errors of the harness itself.
+    mutant. `crashes` are errors of the harness itself. `void` are runs that fail with the honest server, too.
     """
 
     mutant: str
@@ -49,6 +49,7 @@ class Hunt(msgspec.Struct, frozen=True, kw_only=True):
     why: str = ""
     run: str = ""
     crashes: tuple[str, ...] = ()
+    void: tuple[str, ...] = ()
 
     def after(self, outcome: Outcome, mutants: int) -> "Hunt":
         """This hunt after one more run, whose time that many mutants have shared."""
@@ -104,7 +105,11 @@ def hunt_together(
             shutil.rmtree(kept, ignore_errors=True)
         for mutant in group:
             left[mutant] = left[mutant].after(outcome, len(group))
-        return outcome if outcome.found and _honest_passes(seed, scenario, keep) else None
+        if outcome.found and not _honest_passes(seed, scenario, keep):
+            run = f"seed {seed}" + (f" of {scenario.name}" if scenario else "")
+            left.update({each: msgspec.structs.replace(left[each], void=(*left[each].void, run)) for each in group})
+            return None
+        return outcome if outcome.found else None
 
     for mutant in mutants:
         shutil.rmtree(keep / Path(mutant).stem, ignore_errors=True)

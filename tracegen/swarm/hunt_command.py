@@ -65,7 +65,10 @@ def hunt_mutants(
         console.print(f"honest server: {len(honest) - len(accused)} of {len(honest)} seeds without a finding")
     for crash in crashes:
         console.print(f"the harness itself crashed: {crash}")
-    if len(found) < len(hunts) or any(not outcome.is_crash for outcome in accused):
+    void = sorted({run for each in hunts for run in each.void})
+    for run in void:
+        console.print(f"{run} fails without any mutant, so it was not counted; see {runs / HONEST}")
+    if void or len(found) < len(hunts) or any(not outcome.is_crash for outcome in accused):
         return REFUSED
     return UNCHECKED if crashes else ACCEPTED
 

@@ -57,4 +57,5 @@ def test_a_run_that_fails_with_the_honest_server_too_catches_no_mutant(
 
     monkeypatch.setattr(hunt, "try_seed", try_seed)
     monkeypatch.setattr(hunt, "_passes", {})
-    assert hunt.hunt("accept-below-promise", [1], tmp_path).seed == (None if honest_fails else 1)
+    found = hunt.hunt("accept-below-promise", [1], tmp_path)
+    assert (found.seed, found.void) == ((None, ("seed 1",)) if honest_fails else (1, ()))
