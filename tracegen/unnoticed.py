@@ -19,7 +19,7 @@ def noticed(operations: Sequence[Operation], injections: Sequence[Injection], pa
     found = []
     for operation in operations:
         subject = f"{operation.client}/{operation.op}: {operation.kind} of {operation.size_bytes or 0} bytes"
-        hit_by = _faults_met(operation, injections)
+        hit_by = _faults_met(operation, injections, patience_s)
         if hit_by == {"slow_disk"} and operation.status is None:
             found.append(f"{subject} got no answer from {operation.node}, though only its disk was slow")
         if hit_by:
@@ -31,7 +31,8 @@ def noticed(operations: Sequence[Operation], injections: Sequence[Injection], pa
     return found[:LINES_MAX]
 
 
-def _faults_met(operation: Operation, injections: Sequence[Injection]) -> set[str]:
-    """The kinds of faults that hit a node that the operation used, at that time or later."""
+def _faults_met(operation: Operation, injections: Sequence[Injection], patience_s: float) -> set[str]:
+    """The kinds of faults that hit a node that the operation used, unless it has had `patience_s` to catch up."""
+    since_us = operation.invoke_us - patience_s * 1e6
     asked = set(operation.tried or (operation.node,))
-    return {each.nemesis for each in injections if each.end_us >= operation.invoke_us and asked & set(each.nodes)}
+    return {each.nemesis for each in injections if each.end_us >= since_us and asked & set(each.nodes)}

@@ -55,7 +55,7 @@ def accusations(writes: Sequence[Change], events: Sequence[ArchiveEvent], keys: 
     for each in events:
         if each.event == "Ship":
             ships[each.path].append(each)
-        elif each.event == "Doubt":
+        elif each.event == "Doubt" and each.path.startswith(keys.paths):
             doubts[each.path].append(each)
         elif each.deleted:
             deletions[each.path].add(each.generation)
