@@ -320,8 +320,6 @@ def _no_import(scenario: Scenario) -> str:
     """Why clients of this scenario cannot be judged while the cluster imports objects; "" if they can."""
     if scenario.archive.kind != "s3":
         return 'the harness only puts objects into an S3: use kind = "s3"'
-    if scenario.workload.api != "native":
-        return 'the import makes the bucket: use api = "native"'
     kinds = [each.kind for each in scenario.operations] or scenario.workload.mix
     if set(kinds) & set(operations.LISTS):
         return "a list has only what is imported: give a mix without lists"

@@ -61,7 +61,9 @@ def existing(shared: Shared, count: int) -> list[Existing]:
         )
         shared.etags[path], shared.generations[path] = etag, 1
         shared.bodies[etag] = BEFORE, number, size_bytes
-        objects.append(Existing(KEY_PREFIX + path, content, content_type(sha256)))
+        # S3 clients expect the type that belongs to the note in its metadata, and these have no note
+        media_type = content_type("" if shared.workload.api == "s3" else sha256)
+        objects.append(Existing(KEY_PREFIX + path, content, media_type))
     return objects
 
 
