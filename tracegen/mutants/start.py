@@ -65,7 +65,7 @@ class _Finder(importlib.abc.MetaPathFinder):
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> importlib.machinery.ModuleSpec | None:
-        is_of_program = fullname.partition(".")[0] in self._packages
+        is_of_program = fullname.partition(".")[0] in self._packages and "tests" not in fullname.split(".")
         if not is_of_program and fullname.rpartition(".")[2] not in self._names:
             return None
         for finder in sys.meta_path:
