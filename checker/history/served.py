@@ -6,7 +6,7 @@ both together show that the answers reflect what the nodes did. So
     a write that succeeded has an acknowledgement at the node that answered, for a proposal with its write id, and that
     proposal matches the answer (generation, etag) and the request (condition);
     if it was replayed, the answer matches the proposal that applied it;
-    a write takes effect once, though it may be proposed in several ballots;
+    a write takes effect once, though it may be proposed several times;
     a write that failed has no acknowledged effect, and one that was refused has the outcome that its status means;
     a read has an event at the node that answered, at the generation in the answer, which it shares with no other read,
     and what it returned was proposed as that generation.
