@@ -4,6 +4,7 @@ import ipaddress
 import os
 import re
 import resource
+import select
 import shutil
 import signal
 import socket
@@ -37,6 +38,7 @@ from integration.s3_fixtures import LARGE
 from tracegen.backend.spawning import free_ports
 
 CLIENTS_MAX = 40
+CLOSING_TURNS = 6  # of the event loop, in which it takes over a displaced connection, sees its end, and closes it
 LIMITS = {"write_stall_s": 3.0, "idle_s": 10.0, "connections_max": CLIENTS_MAX}
 OPTIONS = {"direct": (), "tornado": ("--no-direct-path",)}
 
@@ -259,12 +261,17 @@ def test_without_tls_the_tls_port_answers_nothing(nodes: TlsNodes) -> None:
 def test_a_silent_crowd_at_the_tls_port_does_not_use_up_the_nodes_files(nodes: TlsNodes, s3: Any) -> None:
     process = nodes.pid("n1")
     soft, hard = resource.prlimit(process, resource.RLIMIT_NOFILE)
-    files = len(list(Path(f"/proc/{process}/fd").iterdir())) + CLIENTS_MAX + ACCEPTED_AT_ONCE + 20
+    files = len(list(Path(f"/proc/{process}/fd").iterdir())) + CLIENTS_MAX + CLOSING_TURNS * ACCEPTED_AT_ONCE + 20
     resource.prlimit(process, resource.RLIMIT_NOFILE, (files, hard))
     try:
         with ExitStack() as crowd:
-            for _ in range(2 * files):
-                crowd.enter_context(socket.create_connection(("127.0.0.1", nodes.tls_port), timeout=10))
+            ended, count = select.poll(), files + ACCEPTED_AT_ONCE
+            for _ in range(count):
+                silent = crowd.enter_context(socket.create_connection(("127.0.0.1", nodes.tls_port), timeout=10))
+                ended.register(silent, select.POLLIN)
+            # While the node still accepts the crowd, that may displace any other new connection.
+            wait_until(lambda: len(ended.poll(0)) >= count - CLIENTS_MAX)
+            assert "cannot accept connections" not in nodes.log("n1")
             assert nodes.ask("n1", "GET", "/_/api/v1/healthz").status == 200
             for client in (nodes.client(), s3):
                 client.put_object(Bucket="bucket", Key="despite the crowd", Body=LARGE)

@@ -19,7 +19,7 @@ from impl.api.http.connection import Connection
 from impl.api.http.edge import Edge
 
 ACCEPTED_AT_ONCE: Final = 64
-"""Connections that are accepted in one turn of the event loop. Those that they displace are closed in the next."""
+"""Connections that are accepted in one turn of the event loop. Those that they displace are closed soon after."""
 RETRY_S: Final = 1.0
 """The pause after the system could not accept a connection."""
 GONE: Final = (errno.EAGAIN, errno.EINTR, errno.ECONNABORTED)
