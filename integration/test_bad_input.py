@@ -183,6 +183,7 @@ def test_a_node_starts_on_a_full_disk_to_be_read_and_takes_writes_once_there_is_
 
 
 @pytest.mark.parametrize("size_bytes", [20_000, 200_000], ids=["inline", "in parts"])
+@pytest.mark.deep
 def test_a_full_disk_is_emptied_by_deletes(tmp_path: Path, small_disk: Path, size_bytes: int) -> None:
     healing = {"parts_every_s": 0.2, "parts_grace_s": 0.5}
     nodes = Nodes(tmp_path, 1, disks={"n1": small_disk / "data"}, limits={"request_s": 2.0}, healing=healing)

@@ -103,6 +103,7 @@ def test_the_junit_file_of_a_good_run_has_no_failure(accepted: CommandResult) ->
     assert [case.get("name") for case in accepted.suite.iter("testcase")] == ["replay", "history", "run"]
 
 
+@pytest.mark.deep
 def test_another_order_of_its_events_is_accepted_too(honest: Path) -> None:
     result = verify(honest, "--seed-order", "7", "--json")
     assert (result.exit_code, json.loads(result.output)["status"]) == (0, "accepted")
@@ -291,7 +292,11 @@ DAMAGES: Final = [
 ]
 
 
-@pytest.mark.parametrize("damage", DAMAGES, ids=lambda damage: damage.__name__.replace("_", " "))
+@pytest.mark.parametrize(
+    "damage",
+    [*DAMAGES[:3], *(pytest.param(damage, marks=pytest.mark.deep) for damage in DAMAGES[3:])],
+    ids=lambda damage: damage.__name__.replace("_", " "),
+)
 def test_what_cannot_be_checked_exits_with_2_and_a_line_that_says_why(
     damage: Callable[[Path], str], honest: Path, tmp_path: Path
 ) -> None:
@@ -357,6 +362,7 @@ def test_with_a_jar_that_is_no_tlc_nothing_can_be_checked(honest: Path, tmp_path
 # -- the format --------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.deep
 def test_every_line_that_nodes_write_is_valid_by_the_schema_of_traces(honest: Path, tmp_path: Path) -> None:
     lines = [*_lines(honest), *_lines(run_of_simulator(tmp_path / "simulated", WITH_KILLS))]
     seen: Counter[str] = Counter()

@@ -15,7 +15,7 @@ NODES = ("n1", "n2", "n3")
     scope="module",
     params=[
         pytest.param((), id="direct"),
-        pytest.param(("--no-direct-path",), id="tornado"),
+        pytest.param(("--no-direct-path",), id="tornado", marks=pytest.mark.deep),
     ],
 )
 def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:

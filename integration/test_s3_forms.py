@@ -180,6 +180,7 @@ def test_a_form_without_signature_may_do_what_anybody_may(nodes: S3Nodes, s3: An
     assert code(post(nodes, "never-made", {"key": "k"}, b"x")) == "NoSuchBucket"
 
 
+@pytest.mark.deep
 def test_a_large_form_goes_through_a_node_of_little_memory(tmp_path: Path) -> None:
     piece, count = bytes(range(256)) * 4096, 256
     with running(cluster(tmp_path, 1)) as node:

@@ -229,6 +229,7 @@ def test_a_policy_that_is_none_is_refused(s3: Any, bucket: str) -> None:
         s3.get_bucket_policy(Bucket=bucket)
 
 
+@pytest.mark.deep
 def test_a_node_that_was_away_when_a_policy_changed_obeys_it_when_it_is_back(tmp_path: Path) -> None:
     with running(cluster(tmp_path, 3)) as nodes:
         assert isinstance(nodes, S3Nodes)

@@ -104,6 +104,7 @@ def test_no_copy_is_put_back_that_is_younger_than_the_server_can_tell(tmp_path: 
 
 
 @pytest.mark.parametrize("nemesis", ["kill", "power_cut"])
+@pytest.mark.deep
 def test_a_node_may_be_struck_in_the_middle_of_a_write(nemesis: str, tmp_path: Path) -> None:
     report = simulated(tmp_path / "run", FaultSpec(nemesis, at_s=0.4, for_s=0.5, target="n1", when="mid_write"))
     assert report.inadequate == [] and report.problems == []
@@ -217,6 +218,7 @@ def test_an_outage_of_the_archive_leaves_no_write_through_acknowledged(tmp_path:
         ("ship-old-over-new", "the archive went back: "),
     ],
 )
+@pytest.mark.deep
 def test_the_last_look_at_the_archive_finds_what_a_mutant_did(mutant: str, found: str, tmp_path: Path) -> None:
     scenario = scenarios.find(f"mutant-{mutant}")
     faults = tuple(replace(fault, at_s=0.3, for_s=1.5) for fault in scenario.faults)
