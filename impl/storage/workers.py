@@ -201,8 +201,12 @@ class Counter:
     ) -> None:
         """Count what is accepted now; calls `done` or `failed`, unless it is closed or restarted before."""
         connection = database.open_database(file, read_only=True)
-        accepted = iter(database.accepted(connection))
-        first = next(accepted, None)  # this opens a snapshot from before any commit of ours
+        try:
+            accepted = iter(database.accepted(connection))
+            first = next(accepted, None)  # this opens a snapshot from before any commit of ours
+        except apsw.Error:
+            connection.close()
+            raise
         found = accepted if first is None else chain((first,), accepted)
 
         def count() -> dict[int, int]:

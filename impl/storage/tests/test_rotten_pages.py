@@ -1,6 +1,7 @@
 """Whatever byte of a database rots, and whatever page cannot be read, answers are right, or say what is lost."""
 
 import asyncio
+import gc
 import shutil
 import threading
 from collections.abc import Iterator
@@ -194,6 +195,7 @@ def unreadable() -> Iterator[set[int]]:
     yield BadPagesFile.unreadable
     BadPagesFile.unreadable.clear()
     apsw.set_default_vfs("cksmvfs")
+    gc.collect()  # a connection that was left open fails here, and not in some later test
     disk.unregister()
 
 
