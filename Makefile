@@ -25,7 +25,7 @@ setup: .venv/.ready  ## make .venv with the pinned dependencies and the commands
 demo: .venv/.ready  ## break a three-node cluster on purpose and have TLC judge what happened
 	$(BIN)/tracegen demo
 
-test: .venv/.ready lint  ## run the quick tests: every room, with real parts; REPORTS=DIR keeps JUnit files
+test: .venv/.ready lint  ## run the quick tests: every package, with real parts; REPORTS=DIR keeps JUnit files
 	$(TIERS) quick
 
 test-deep: .venv/.ready  ## run the slower tests: containers, S3 clients, long simulations; MINUTES=40: what fits

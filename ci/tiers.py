@@ -30,7 +30,7 @@ class Tier(NamedTuple):
     covers: str
 
 
-QUICK: Final = Tier("quick", 8, 64, "every room, with real disks, sockets, clusters and TLC")
+QUICK: Final = Tier("quick", 8, 64, "every package, with real disks, sockets, clusters and TLC")
 TIERS: Final = (
     QUICK,
     Tier("containers", 6, 1, "clusters in Docker containers, and each fault there"),
