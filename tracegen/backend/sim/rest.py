@@ -24,7 +24,7 @@ PAUSE_S_MAX: Final = 1.0
 GROWTH: Final = 1.5
 COLLECT_AFTER_S: Final = 10.0
 """Simulations put garbage collection off, and a body that nobody reads to its end may be garbage."""
-SOON_S: Final = 5.0
+SOON_S: Final = 12.0
 """Work that a scenario's settings put off for longer than this is not waited for."""
 LINES_MAX: Final = 10
 
