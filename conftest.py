@@ -6,6 +6,7 @@ quick tier, which sets TEST_SIZE=small, and at its full size in the deep tier.
 
 import gc
 import os
+import signal
 import sys
 from typing import Final
 
@@ -23,6 +24,10 @@ sys.dont_write_bytecode = False
 
 # With the default of 700 allocations, the garbage collector takes a tenth of a test process's time.
 gc.set_threshold(20_000)
+
+# A shell makes its background jobs ignore Ctrl-C, and the programs that tests interrupt would inherit that.
+if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
+    signal.signal(signal.SIGINT, signal.default_int_handler)
 
 # The machine may be busy.
 settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow])
