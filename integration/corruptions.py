@@ -79,6 +79,8 @@ def altered(source: Behaviour, number: int, how: Alteration) -> Corruption | Non
     old, new = source.entries[number].fields[how.field], how.value(Site(source, source.entries[number]))
     if new is NOWHERE or new == old:
         return None
+    if how.kind == "Claim" and how.at and _is_seen_before_acknowledged(source, source.entries[number]):
+        return None
     behaviour = source.copy()
     entry = behaviour.entries[number]
     entry.fields[how.field] = new
@@ -95,6 +97,12 @@ def altered(source: Behaviour, number: int, how: Alteration) -> Corruption | Non
     elif how.false == f"{how.kind}_{how.field}(e) = " and not how.field.startswith("condition"):
         corruption.left, corruption.right = shown(domain, new), shown(domain, old)
     return corruption
+
+
+def _is_seen_before_acknowledged(behaviour: Behaviour, claim: Entry) -> bool:
+    """Does the claimant's own acceptor show its state next? Then that may contradict the claim before another does."""
+    kinds = (other.kind for other in behaviour.later(claim) if other.kind in {*ACCEPTOR, "Acknowledge"})
+    return next(kinds, None) in ACCEPTOR
 
 
 def dropped(source: Behaviour, number: int) -> Corruption | None:

@@ -134,7 +134,8 @@ def test_every_refusal_by_the_replay_names_the_false_condition_with_both_sides(j
         if refusal.rule == "" and not false:
             wrong.append(f"{corruption.name}: no false condition is named")
         for conjunct in false:
-            compares = comparison(conjunct.text) is not None or for_all(conjunct.text) is not None
+            quantified = for_all(conjunct.text)
+            compares = comparison(quantified[2] if quantified else conjunct.text) is not None
             if compares and not (conjunct.left and conjunct.right and "-> FALSE  " + conjunct.text in refusal.text):
                 wrong.append(f"{corruption.name}: {conjunct.text} without its sides")
         if corruption.false:
