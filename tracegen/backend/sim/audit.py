@@ -181,6 +181,8 @@ def _uploading(heads: Mapping[str, Heads], total_slots: int, quorum: int) -> Ite
         if not path.startswith(UPLOAD_PARTS_START) or len(chosen) < quorum:
             continue
         upload, _, _ = path.removeprefix(UPLOAD_PARTS_START).partition("/")
+        if upload not in objects:
+            continue  # it is over, and its tombstone was forgotten before the garbage collector came to its parts
         for digest in digests_in(chosen[0]):
             yield path, digest, slot_of(objects[upload], total_slots)
 
