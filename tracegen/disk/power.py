@@ -33,8 +33,8 @@ class MountedDisk:
     def __init__(self, module: str, platter: Path, mountpoint: Path, log: Path, arguments: Sequence[str]) -> None:
         self._module = module
         self._arguments = arguments
-        self._platter = platter
-        self._mountpoint = mountpoint
+        self._platter = platter.absolute()  # libfuse changes the directory of its process
+        self._mountpoint = mountpoint.absolute()
         self._log = log
         self._process: asyncio.subprocess.Process | None = None
 
