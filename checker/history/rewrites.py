@@ -48,4 +48,5 @@ def _changes_nothing(proposal: TracedEvent) -> bool:
 
 
 def _has_same_body(proposal: TracedEvent, before: TracedEvent) -> bool:
-    return (proposal.etag, proposal.size_bytes) == (before.etag, before.size_bytes)
+    size_bytes = before.size_bytes if before.operation == "put" else proposal.size_bytes  # only puts have a size
+    return (proposal.etag, proposal.size_bytes) == (before.etag, size_bytes)
