@@ -44,11 +44,13 @@ class Rest:
 
     async def repaired(self) -> list[str]:
         """The damage that nodes fail to repair. Call it before clients read everything, as reads repair, too."""
-        return await self._lasting(self._damage)
+        return await self._lasting(self._damage, *([_rotten_rows] if self._heals else []))
 
     async def reached(self) -> list[str]:
         """Everything that keeps the cluster from being at rest."""
-        return await self._lasting(self._damage, self._garbage, self._archiving, self._stalls, _leaks, _beliefs)
+        return await self._lasting(
+            self._damage, _rotten_rows, self._garbage, self._archiving, self._stalls, _leaks, _beliefs
+        )
 
     async def _lasting(self, *checks: Callable[[Nodes], Iterator[str]]) -> list[str]:
         nodes = self._running()
@@ -73,9 +75,6 @@ class Rest:
         for node, inside in nodes:
             if inside.slots_behind:
                 yield f"{node.name} has not caught up after its lost disk"
-            for row in inside.rows if self._heals else ():
-                if row.register is None:
-                    yield f"the row of {row.path} on {node.name} has rotted, and was never recovered"
             if not self._scrubs:
                 continue
             parts, unreadable = node.parts(), node.disk.unreadable
@@ -134,6 +133,14 @@ class Rest:
             for task in inside.background:
                 if task.is_due and task.name not in resting:
                     yield f"the background task '{task.name}' of {node.name} hangs or fails since its pass {task.looks}"
+
+
+def _rotten_rows(nodes: Nodes) -> Iterator[str]:
+    """A row that the scrubber or a read has found rotten is recovered. Without healing, nobody reads system paths."""
+    for node, inside in nodes:
+        for row in inside.rows:
+            if row.register is None and not row.path.startswith(SYSTEM_START):
+                yield f"the row of {row.path} on {node.name} has rotted, and was never recovered"
 
 
 def _leaks(nodes: Nodes) -> Iterator[str]:
