@@ -14,11 +14,11 @@ from typing import Final, Literal
 import msgspec
 
 from checker import history
+from checker.consistency.register import Access, contradiction
 from checker.errors import CannotCheck
 from checker.load import Traces
 from checker.manifest import Manifest
 from checker.operations import HISTORY, read_history, read_operations
-from checker.register import Access, contradiction
 from checker.run_file import RunFile, contradictions
 from checker.verdict import HistoryFault
 

@@ -6,7 +6,7 @@ import math
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from checker.register import Access, contradiction
+from checker.consistency.register import Access, contradiction
 
 
 @st.composite

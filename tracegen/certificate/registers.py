@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from checker.register import Access, contradiction
+from checker.consistency.register import Access, contradiction
 from tracegen.certificate.calls import Call
 from tracegen.certificate.clients import Clients
 

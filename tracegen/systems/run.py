@@ -1,6 +1,6 @@
 """One run: clients read and write a few keys while nodes are killed and paused. Is each key a linearizable register?
 
-Every write has a unique value, so the clients' answers are sufficient to decide it (`checker/register.py`).
+Every write has a unique value, so the clients' answers are sufficient to decide it (`checker/consistency/register.py`).
 """
 
 import math
@@ -15,7 +15,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from checker.register import Access, contradiction
+from checker.consistency.register import Access, contradiction
 from tracegen.errors import HarnessError
 from tracegen.systems.face import Client, Refused, Room, System
 from tracegen.systems.processes import Processes

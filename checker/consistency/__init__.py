@@ -1,0 +1,44 @@
+"""Judges what clients saw of any system against a consistency model. It needs no spec and no trace (docs/histories.md).
+
+    history = read_history(run)
+    verdict = judge(find_model("register"), history, deadline_s=60)
+    write_reports(verdict, history, run)
+    print(as_text(verdict))
+
+history.py has the format, model.py what a model provides, models/ the built-in ones, and judging.py keeps the deadline.
+"""
+
+from checker.consistency.catalog import find_model
+from checker.consistency.history import (
+    HISTORY_FILE,
+    Fault,
+    History,
+    Operation,
+    Outcome,
+    encode_line,
+    read_history,
+    write_history,
+)
+from checker.consistency.judging import judge
+from checker.consistency.model import Model, Signature
+from checker.consistency.reports import as_text, write_reports
+from checker.consistency.verdict import Anomaly, Verdict
+
+__all__ = [
+    "HISTORY_FILE",
+    "Anomaly",
+    "Fault",
+    "History",
+    "Model",
+    "Operation",
+    "Outcome",
+    "Signature",
+    "Verdict",
+    "as_text",
+    "encode_line",
+    "find_model",
+    "judge",
+    "read_history",
+    "write_history",
+    "write_reports",
+]
