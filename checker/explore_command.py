@@ -12,13 +12,14 @@ from checker import manifest as manifests
 from checker import tlc
 from checker.errors import CannotCheck
 from checker.explore import End, Ends, Explored, ends_of, explore
+from checker.run_file import manifest_of
 from checker.terminal import Terminal, echo, echo_json
 
 
 def explore_command(
     run: Annotated[Path, typer.Argument(help="The run directory: traces/*.ndjson.")],
     manifest: Annotated[
-        Path | None, typer.Option("--manifest", help="The spec's manifest.", show_default="the one in spec/")
+        Path | None, typer.Option("--manifest", help="The spec's manifest.", show_default="the run's, or spec/*.toml")
     ] = None,
     states: Annotated[int, typer.Option(min=1, help="Roughly how many distinct states in all.")] = 100_000,
     ends: Annotated[int, typer.Option(min=1, help="The most end states to start from, drawn at random.")] = 20,
@@ -35,7 +36,7 @@ def explore_command(
     console = Terminal(stderr=as_json)
     try:
         tool = tlc.locate(tlc_jar)
-        spec = manifests.read(manifest or manifests.find())
+        spec = manifests.read(manifest or manifest_of(run))
         with console.status("replay …") as status:
             found = ends_of(tool, spec, run, timeout_s=timeout_s)
             chosen = _chosen(found, ends, seed)

@@ -15,6 +15,7 @@ from typing import Any, Literal, get_args, get_origin
 import msgspec
 
 from checker.errors import CannotCheck
+from checker.slots import HashName
 
 DomainType = Literal["symbol", "int", "rank", "pair", "enum", "set", "list", "bool", "node"]
 ParamDefault = Literal["all", "first", "majority", "none"]
@@ -103,11 +104,12 @@ class Causes:
 class Everywhere(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """An event that belongs to all keys or, if its field `slots` is not null, only to those in the slots listed there.
 
-    The slot of a key is the xxh3_64 of its UTF-8 bytes modulo the number in the event's field `total`.
+    The slot of a key is the `hash` of its UTF-8 bytes modulo the number in the event's field `total`.
     """
 
     slots: str
     total: str
+    hash: HashName
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,7 +143,7 @@ class Scans(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     `answer` is the event of an answer. One of the `steps` is taken for each change of what a replica has accepted, and
     `lose` when it has lost everything. Then it answers no list until it is `back`. No two values of a path are accepted
-    with the same value in the field `stamp`.
+    with the same value in the field `stamp`. `hash` is that of the slots and of the answers' digests.
     """
 
     answer: str
@@ -149,6 +151,7 @@ class Scans(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     steps: tuple[str, ...]
     lose: str
     back: str
+    hash: HashName
 
 
 class Answers(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -238,14 +241,13 @@ class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def find() -> Path:
-    """The manifest to use when none is named: the only one in ./spec, or else in the spec folder beside checker/."""
-    for folder in (Path("spec"), Path(__file__).parent.parent / "spec"):
-        found = sorted(folder.glob("*.toml"))
-        if len(found) == 1:
-            return found[0]
-        if found:
-            names = ", ".join(str(path) for path in found)
-            raise CannotCheck(f"there are several manifests ({names}); name one with --manifest")
+    """The manifest to use when neither the command line nor the run names one: the only one in ./spec."""
+    found = sorted(Path("spec").glob("*.toml"))
+    if len(found) == 1:
+        return found[0]
+    if found:
+        names = ", ".join(str(path) for path in found)
+        raise CannotCheck(f"there are several manifests ({names}); name one with --manifest")
     raise CannotCheck("there is no manifest in ./spec; name one with --manifest")
 
 

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import msgspec
 
+from checker import manifest as manifests
 from checker.errors import CannotCheck
 from checker.load import Traces
 from checker.operations import HISTORY, Operation
@@ -16,11 +17,12 @@ class RunFile(msgspec.Struct, frozen=True):
 
     `operations` counts the clients' operations by outcome, `clients` has the number of each client's last operation,
     and `stopped` lists the nodes that ended cleanly when the run was over. `unchecked` is what its final checks
-    left out.
+    left out. `manifest` is the path of the manifest that judges it.
     """
 
     id: str = ""
     scenario: str = ""
+    manifest: str = ""
     seed: int | None = None
     adequate: bool = True
     inadequate: list[str] = []
@@ -40,6 +42,20 @@ def read_run_file(run_dir: Path) -> RunFile:
         return msgspec.json.decode(path.read_bytes(), type=RunFile)
     except msgspec.DecodeError as error:
         raise CannotCheck(f"{path}: {error}") from error
+
+
+def manifest_of(run_dir: Path) -> Path:
+    """The manifest that a run names, or else the only one in ./spec. Raises CannotCheck if it cannot be found.
+
+    A relative path is tried from the run, from the working directory, and from where the checker is installed.
+    """
+    named = read_run_file(run_dir).manifest
+    if not named:
+        return manifests.find()
+    for folder in (run_dir, Path(), Path(__file__).parent.parent):
+        if (folder / named).is_file():
+            return folder / named
+    raise CannotCheck(f"{run_dir / 'run.json'}: its manifest {named} does not exist here; name one with --manifest")
 
 
 def contradictions(run: RunFile, traces: Traces, operations: Sequence[Operation]) -> Iterator[str]:

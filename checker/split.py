@@ -4,10 +4,10 @@ from array import array
 from collections.abc import Callable, Iterable
 
 import msgspec
-import xxhash
 
 from checker.errors import CannotCheck
 from checker.load import EVERY_KEY, NO_KEY, Traces
+from checker.slots import slot_of
 
 
 def by_key(traces: Traces, order: Iterable[int]) -> list["array[int]"]:
@@ -41,9 +41,6 @@ def _concerned(traces: Traces, index: int, appends: list[Callable[[int], None]])
     if not isinstance(slots, list) or not isinstance(total, int) or total < 1:
         raise CannotCheck(f"{traces.place(index)}: {fields.slots} is {slots!r} of {fields.total} {total!r}")
     wanted = frozenset(slots)
-    return [append for key, append in zip(traces.keys, appends, strict=True) if slot_of(key, total) in wanted]
-
-
-def slot_of(key: str, total: int) -> int:
-    """The slot of a key, out of `total`."""
-    return xxhash.xxh3_64_intdigest(key.encode()) % total
+    return [
+        append for key, append in zip(traces.keys, appends, strict=True) if slot_of(key, total, fields.hash) in wanted
+    ]

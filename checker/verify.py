@@ -21,7 +21,7 @@ from checker.load import Traces, load
 from checker.manifest import Manifest
 from checker.order import linear_extension
 from checker.replay import Replay, Replayed
-from checker.run_file import RunFile, read_run_file
+from checker.run_file import RunFile, manifest_of, read_run_file
 from checker.split import by_key
 from checker.verdict import Refusal, Verdict
 
@@ -116,7 +116,7 @@ def _replayer(options: Options) -> Iterator[tuple[tlc.Replayer, int]]:
 
 
 def _verify(run_dir: Path, options: Options, verdict: Verdict, stages: Stages, tool: tlc.Replayer, jvms: int) -> None:
-    manifest = manifests.read(options.manifest or manifests.find())
+    manifest = manifests.read(options.manifest or manifest_of(run_dir))
     verdict.spec = manifest.name
     run = read_run_file(run_dir)
     verdict.run = run.id or verdict.run

@@ -21,7 +21,7 @@ LISTED_MAX = 50  # refusals and faults listed in the summary; verdict.json has a
 def verify_command(
     run: Annotated[Path, typer.Argument(help="The run directory: traces/*.ndjson, run.json, history.ndjson.")],
     manifest: Annotated[
-        Path | None, typer.Option("--manifest", help="The spec's manifest.", show_default="the one in spec/")
+        Path | None, typer.Option("--manifest", help="The spec's manifest.", show_default="the run's, or spec/*.toml")
     ] = None,
     out: Annotated[
         Path | None, typer.Option("--out", help="Where verdict.json and the report go.", show_default="the run's")

@@ -19,7 +19,7 @@ from checker import manifest as manifests
 from checker.load import COMMON_FIELDS, load
 from checker.manifest import Manifest
 from checker.order import linear_extension
-from checker.split import slot_of
+from impl.model import slot_of
 from tracegen import scenario as scenarios
 from tracegen.backend.sim.session import simulate
 from tracegen.places import RunPlaces

@@ -14,7 +14,7 @@ from tracegen.backend.sim.session import simulate
 from tracegen.operations import Listed
 from tracegen.places import RunPlaces
 from tracegen.scenario import ClusterShape, FaultSpec, Scenario, Workload
-from tracegen.watch import register
+from tracegen.systems.amberio.watch import register
 
 KEYS = ("a", "b", "c", "d", "e", "f")
 

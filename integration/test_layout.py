@@ -1,6 +1,7 @@
 """Imports follow the layers in docs/architecture.md, so that a newcomer can trust the layout of the folders."""
 
 import ast
+import re
 from functools import cache
 from pathlib import Path
 
@@ -41,6 +42,30 @@ def test_the_checker_knows_neither_server_nor_harness() -> None:
 def test_only_simulator_and_crash_tests_run_the_servers_code() -> None:
     files = [file for file in sources("tracegen") if not {"sim", "crash"} & set(file.relative_to(ROOT).parts)]
     assert offenders(files, ("impl",)) == []
+
+
+AMBERIO = ROOT / "tracegen/systems/amberio"
+AMBERIOS_OWN = {
+    "URLs": r"/_/api|/internal/v1|healthz|slots/resolve",
+    "headers": r"(?i)x-amberio-|amberio-(generation|ship)",
+    "slot hash": r"xxh3_64\w*\(.*%",
+    "manifest": r"register\.toml[\"']",
+}
+
+
+@pytest.mark.parametrize("what", AMBERIOS_OWN)
+def test_only_amberios_package_knows_its(what: str) -> None:
+    files = [*sources("tracegen"), *sources("checker")]
+    found = [file for file in files if re.search(AMBERIOS_OWN[what], file.read_text(encoding="utf-8"))]
+    assert found, "the pattern is out of date"
+    assert [file for file in found if AMBERIO not in file.parents] == []
+
+
+def test_what_serves_any_system_does_not_import_amberios_package() -> None:
+    shared = ("systems", "certificate", "nemesis", "disk", "archive", "backend")
+    own = (AMBERIO, ROOT / "tracegen/backend/sim", ROOT / "tracegen/backend/choice.py")
+    files = [file for name in shared for file in sources(f"tracegen/{name}") if not any(map(file.is_relative_to, own))]
+    assert offenders(files, ("tracegen.systems.amberio",)) == []
 
 
 def test_the_server_knows_neither_harness_nor_checker() -> None:

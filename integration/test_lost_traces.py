@@ -17,8 +17,8 @@ from integration.judging import OF_A_LOST_DISK
 from tracegen import scenario as scenarios
 from tracegen.backend.sim.session import simulate
 from tracegen.places import RunPlaces
-from tracegen.watch import register
-from tracegen.watch.findings import look
+from tracegen.systems.amberio.watch import register
+from tracegen.systems.amberio.watch.findings import look
 
 SCENARIO = """
 name = "lost"

@@ -17,7 +17,7 @@ from checker.load import load
 from checker.verdict import HistoryFault
 from checker.verify import Options, verify
 from integration.judging import MANIFEST, run_of_simulator
-from tracegen.convergence import Held
+from tracegen.systems.amberio.convergence import Held
 
 Line = dict[str, Any]
 JUDGED = str(Path(__file__).parent / "judged.toml")

@@ -17,7 +17,7 @@ from checker.history import check
 from integration.judging import BIN, ROOT, run_of_processes, run_of_simulator
 from tracegen.history import Operation
 from tracegen.places import RunPlaces
-from tracegen.watch import events
+from tracegen.systems.amberio.watch import events
 
 pytestmark = pytest.mark.deep
 

@@ -16,7 +16,7 @@ from integration.judging import MANIFEST, write
 from integration.stories import honest_stories
 from integration.tiering_forgeries import tiering_forgeries
 from tracegen.guide.coverage import OF_THE_ARCHIVE, WITH_AN_ARCHIVE, describe
-from tracegen.watch import events, register
+from tracegen.systems.amberio.watch import events, register
 
 TIMEOUT_S = 300.0
 

@@ -23,7 +23,8 @@ class RunReport(msgspec.Struct, frozen=True, kw_only=True):
 
     `load_from_us` is when the clients began, on the run's clock. `stages` are in seconds of real time. `stopped` has
     the nodes that were asked to stop at the end, and did so without a problem. `clients` has the number of each
-    client's last operation. `unchecked` is what the final checks had to leave out.
+    client's last operation. `unchecked` is what the final checks had to leave out. `manifest` is the one by which
+    the checker judges the run.
     """
 
     schema: int = SCHEMA
@@ -46,6 +47,7 @@ class RunReport(msgspec.Struct, frozen=True, kw_only=True):
     stages: dict[str, float]
     versions: dict[str, str]
     unchecked: tuple[str, ...] = ()
+    manifest: str = ""
     load_from_us: int = 0
     stopped: tuple[str, ...] = ()
     clients: dict[str, int] = {}

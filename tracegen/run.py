@@ -15,14 +15,9 @@ from typing import Final, Protocol
 
 import msgspec
 
-from tracegen.archive.audit import audit
 from tracegen.archive.face import Change
-from tracegen.archive.judge import Keys
 from tracegen.archive.shape import KEY_PREFIX
-from tracegen.archive.witness import accusations, archive_events, settled_early
 from tracegen.backend.face import Cluster
-from tracegen.convergence import Held, await_convergence
-from tracegen.discarded import discarded
 from tracegen.errors import HarnessError
 from tracegen.history import Recorder, RunClock
 from tracegen.nemesis.inject import Injection, inject
@@ -31,17 +26,23 @@ from tracegen.places import RunPlaces
 from tracegen.report import OPERATIONS_MIN, OVERLAPPING_MIN, Evidence, RunReport, reasons_against
 from tracegen.scenario import Scenario
 from tracegen.schedule import PlannedFault, plan
-from tracegen.systems.amberio import coordinator_of
+from tracegen.systems.amberio import MANIFEST_NAME
+from tracegen.systems.amberio.archive.audit import audit
+from tracegen.systems.amberio.archive.judge import Keys
+from tracegen.systems.amberio.archive.witness import accusations, archive_events, settled_early
+from tracegen.systems.amberio.convergence import Held, await_convergence
+from tracegen.systems.amberio.discarded import discarded
+from tracegen.systems.amberio.probes import coordinator_of
+from tracegen.systems.amberio.workload.alive import await_answers, write_everywhere
+from tracegen.systems.amberio.workload.api import api_of
+from tracegen.systems.amberio.workload.client import Client, Shared
+from tracegen.systems.amberio.workload.conversation import talk
+from tracegen.systems.amberio.workload.existing import await_import, existing
+from tracegen.systems.amberio.workload.final import read_everything
+from tracegen.systems.amberio.workload.first import write_first
+from tracegen.systems.amberio.workload.mix import Script
+from tracegen.systems.amberio.workload.pace import Appointments, Arrivals, Pace, think
 from tracegen.unnoticed import noticed
-from tracegen.workload.alive import await_answers, write_everywhere
-from tracegen.workload.api import api_of
-from tracegen.workload.client import Client, Shared
-from tracegen.workload.conversation import talk
-from tracegen.workload.existing import await_import, existing
-from tracegen.workload.final import read_everything
-from tracegen.workload.first import write_first
-from tracegen.workload.mix import Script
-from tracegen.workload.pace import Appointments, Arrivals, Pace, think
 from tracegen.writing import to_toml
 
 ACCUSATIONS_MAX: Final = 20
@@ -242,6 +243,7 @@ class _Run:
             says=scenario.says,
             seed=self._seed,
             backend=backend,
+            manifest=MANIFEST_NAME,
             started_ms=recorder.clock.epoch_ms_at_zero_us,
             epoch_ms_at_zero_us=recorder.clock.epoch_ms_at_zero_us,
             duration_s=scenario.duration_s,

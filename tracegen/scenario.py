@@ -1,7 +1,7 @@
 """Scenarios: cluster, workload, faults and duration. They are declarative, and fully validated before anything starts.
 
 A scenario is a TOML file, in `scenarios/` or anywhere else: commands accept a name or a path. `schedule.py` turns the
-faults into a schedule, given a seed; `workload/mix.py` draws the load.
+faults into a schedule, given a seed; `systems/amberio/workload/mix.py` draws the load.
 """
 
 import re

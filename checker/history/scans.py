@@ -21,12 +21,11 @@ from pathlib import Path
 from typing import NamedTuple, cast
 
 import msgspec
-import xxhash
 
 from checker.errors import CannotCheck
 from checker.history.traced import lines_of
 from checker.manifest import Scans
-from checker.split import slot_of
+from checker.slots import HASHES, HashName, slot_of
 from checker.verdict import HistoryFault
 
 Stamp = tuple[int, str]
@@ -72,7 +71,8 @@ class _Merged(NamedTuple):
 class _Disk:
     """What a replica has accepted on one disk, without tombstones: for each path a hash, and is it a delete marker?"""
 
-    def __init__(self) -> None:
+    def __init__(self, hash_name: HashName) -> None:
+        self._hash_name = hash_name
         self._paths: list[str] = []
         self._hashes: dict[str, tuple[int, bool]] = {}
 
@@ -84,11 +84,12 @@ class _Disk:
             return
         if path not in self._hashes:
             insort(self._paths, path)
-        self._hashes[path] = xxhash.xxh3_64_intdigest(f"{stamp[0]} {stamp[1]} {path}".encode()), is_marker
+        self._hashes[path] = HASHES[self._hash_name](f"{stamp[0]} {stamp[1]} {path}".encode()), is_marker
 
     def lose(self, slots: tuple[int, ...] | None, total_slots: int) -> None:
-        for path in [path for path in self._paths if slots is None or slot_of(path, total_slots) in slots]:
-            self.accept(path, None, is_marker=False)
+        for path in list(self._paths):
+            if slots is None or slot_of(path, total_slots, self._hash_name) in slots:
+                self.accept(path, None, is_marker=False)
 
     def shown(self, scan: _Line) -> Iterator[tuple[str, int, bool]]:
         """The paths that the answer must have, with their hashes, and whether each is a delete marker."""
@@ -125,7 +126,7 @@ def check(run: Path, scans: Scans, page: str | None = None, internal: str | None
         texts[node].append((int(incarnation), file, file.read_bytes()))
     names = (scans.answer, scans.lose, scans.back, *scans.steps, *([page] if page else []))
     for node, own in sorted(texts.items()):
-        disks: defaultdict[int, _Disk] = defaultdict(_Disk)
+        disks: defaultdict[int, _Disk] = defaultdict(lambda: _Disk(scans.hash))
         for _, file, text in sorted(own):
             lines = [_read(file, text, start, line, decode) for start, line in lines_of(text, names)]
             back = [(line.disk, line.commit) for line in lines if line.event == scans.back]

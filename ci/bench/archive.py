@@ -35,7 +35,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as directory:
         archive_port, port = free_ports(2)
         log = Path(directory) / "archive.log"
-        command = [sys.executable, "-m", "tracegen.archive.s3_server", "127.0.0.1", str(archive_port)]
+        command = [sys.executable, "-m", "tracegen.systems.amberio.archive.s3_server", "127.0.0.1", str(archive_port)]
         command += [BUCKET, str(log)]
         moto = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         try:

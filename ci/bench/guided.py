@@ -1,7 +1,7 @@
 """Does guidance pay? Tuples reached against seeds spent, drawn at random and guided, with the same budget.
 
 `python -m ci.bench.guided` prints the curve. A tuple is an action with its branch and the class of the state before it
-(`tracegen.watch.reached.py`); full coverage is what the random seeds reach in all. Each side has a process of its own.
+(`watch/reached.py`); full coverage is what the random seeds reach in all. Each side has a process of its own.
 """
 
 import shutil
@@ -20,8 +20,8 @@ from tracegen.guide.steer import Guide
 from tracegen.places import RunPlaces
 from tracegen.scenario import Scenario
 from tracegen.swarm.draw import draw
-from tracegen.watch import events
-from tracegen.watch.reached import Reached, reached_in
+from tracegen.systems.amberio.watch import events
+from tracegen.systems.amberio.watch.reached import Reached, reached_in
 
 SEEDS = 2000
 MARKS = (10, 20, 50, 100, 200, 300, 500, 750, 1000, 1250, 1500, 2000)

@@ -14,8 +14,8 @@ import tracegen.exit_codes
 from checker import manifest
 from checker.exit_codes import ExitCodes
 from ci.reference import GENERATED, ROOT, configuration
-from tracegen.backend.node_config import Site, node_config
 from tracegen.scenario import ClusterShape
+from tracegen.systems.amberio.node_config import Site, node_config
 
 
 @pytest.mark.parametrize("name", GENERATED)

@@ -1,1 +1,1 @@
-"""The archive behind the cluster: its settings in a scenario, its faults, and the checks of what it holds."""
+"""The archive behind a cluster: its settings in a scenario, and the faults on the routes to it."""

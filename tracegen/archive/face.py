@@ -1,6 +1,6 @@
 """The interface between a run and its archive: faults on each node's route to it, its contents and its history.
 
-Each backend with an archive implements it: `backend/process.py` with an S3 server behind proxies, `backend/sim/` with
+Each backend with an archive implements it: real nodes get an S3 server behind proxies, and simulated ones get
 S3 in memory.
 """
 
@@ -8,16 +8,11 @@ import zlib
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Final, Literal, Protocol
+from typing import Literal, Protocol
 
 import msgspec
 
 from tracegen.backend.face import Crossing
-
-GENERATION: Final = "amberio-generation"
-"""The metadata key of an archived object that holds the generation of its head, in decimal."""
-SHIP: Final = "amberio-ship"
-"""The metadata key that holds the id of the event that shipped it."""
 
 Outage = Literal["refuses", "silent"]
 """What a request gets during an outage: a reset connection, or no answer at all."""

@@ -5,12 +5,12 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from tracegen.backend.face import Cluster
-from tracegen.backend.process import ProcessCluster
 from tracegen.errors import HarnessError
 from tracegen.places import RunPlaces
 from tracegen.report import RunReport
 from tracegen.run import carry_out
 from tracegen.scenario import CONTAINER_NEMESES, MACHINE_NEMESES, Scenario
+from tracegen.systems.amberio.process_cluster import ProcessCluster
 
 BACKENDS: Final = ("process", "docker", "sim")
 
@@ -86,7 +86,9 @@ def _cluster(
         return ProcessCluster(
             places, scenario.cluster, archive=scenario.archive, nemeses=nemeses, mutants=mutants, keep=keep
         )
-    from tracegen.backend.docker.cluster import DockerCluster  # needs Docker's SDK, which the other backends do not
+    from tracegen.systems.amberio.docker_cluster import (
+        DockerCluster,  # needs Docker's SDK, which the other backends do not
+    )
 
     return DockerCluster(
         places, scenario.cluster, archive=scenario.archive, nemeses=nemeses, mutants=mutants, keep=keep, notify=notify

@@ -10,7 +10,8 @@ from typing import Final
 from checker import manifest
 from checker.errors import CannotCheck
 from tracegen.errors import HarnessError
-from tracegen.watch.reached import Reached
+from tracegen.systems.amberio import MANIFEST
+from tracegen.systems.amberio.watch.reached import Reached
 
 Branch = tuple[str, str]
 """An action, and `field=value`, or "" for the action itself."""
@@ -60,7 +61,7 @@ def describe(branch: Branch) -> str:
 @cache
 def _manifest() -> manifest.Manifest:
     try:
-        return manifest.read(manifest.find())
+        return manifest.read(MANIFEST)
     except CannotCheck as error:
         raise HarnessError(str(error)) from error
 

@@ -13,7 +13,7 @@ from typing import Final
 
 from tracegen.guide.vary import VARIATIONS, Variation
 from tracegen.scenario import Scenario
-from tracegen.watch.reached import Reached
+from tracegen.systems.amberio.watch.reached import Reached
 
 Draw = Callable[[int], Scenario]
 

@@ -24,7 +24,7 @@ import msgspec
 from tracegen.errors import HarnessError
 from tracegen.mutants.groups import Place
 from tracegen.mutants.start import NotFoundOnce, changed
-from tracegen.watch.findings import By
+from tracegen.systems.amberio.watch.findings import By
 
 Side = By | Literal["crash"]
 """What can catch a mutant: one of the checks of a run, or `tracegen crash`."""

@@ -21,7 +21,7 @@ from tracegen.mutants import catalogue
 from tracegen.mutants.auto.reach import Attempt, Reach, reaches
 from tracegen.mutants.catalogue import SOURCES, Change
 from tracegen.scenario import Scenario, find
-from tracegen.watch.findings import By
+from tracegen.systems.amberio.watch.findings import By
 
 TRIED: Final = "tried.ndjson"
 

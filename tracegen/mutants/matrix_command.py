@@ -17,7 +17,7 @@ from tracegen.scenario import Scenario
 
 if TYPE_CHECKING:
     from tracegen.mutants.matrix import Matrix
-    from tracegen.watch.findings import By
+    from tracegen.systems.amberio.watch.findings import By
 
 KEPT: Final = Path("runs") / "matrix"
 

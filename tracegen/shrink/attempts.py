@@ -19,7 +19,7 @@ from tracegen.errors import HarnessError
 from tracegen.operations import WITH_BODY, Listed
 from tracegen.places import RunPlaces
 from tracegen.scenario import Scenario
-from tracegen.watch.findings import Finding, look
+from tracegen.systems.amberio.watch.findings import Finding, look
 
 Way = tuple[str, str]
 """How a run fails: which check reports it, and which rule is broken."""

@@ -19,9 +19,9 @@ from tracegen.places import RunPlaces
 from tracegen.report import RunReport
 from tracegen.scenario import FaultSpec, Scenario, Workload
 from tracegen.schedule import PlannedFault, plan
-from tracegen.workload.alive import CLIENTS
-from tracegen.workload.existing import BEFORE
-from tracegen.workload.first import FIRST
+from tracegen.systems.amberio.workload.alive import CLIENTS
+from tracegen.systems.amberio.workload.existing import BEFORE
+from tracegen.systems.amberio.workload.first import FIRST
 
 LAST_LOOK: Final = "final-"
 

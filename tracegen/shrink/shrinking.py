@@ -17,7 +17,7 @@ from tracegen.shrink import story
 from tracegen.shrink.attempts import Attempts
 from tracegen.shrink.passes import renamed, smaller
 from tracegen.shrink.recorded import recorded, report_of
-from tracegen.watch.findings import Finding, look
+from tracegen.systems.amberio.watch.findings import Finding, look
 from tracegen.writing import to_toml
 
 BUDGET_S: Final = 60.0

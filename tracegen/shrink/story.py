@@ -8,7 +8,7 @@ from typing import Final
 
 from tracegen.history import Operation
 from tracegen.nemesis.inject import Injection
-from tracegen.watch.findings import Finding
+from tracegen.systems.amberio.watch.findings import Finding
 
 LAST_LOOK: Final = "final-"
 FINDINGS_SHOWN: Final = 4

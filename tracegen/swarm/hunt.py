@@ -21,7 +21,7 @@ from tracegen.mutants.groups import Group, culprits, grouped
 from tracegen.scenario import Scenario, find, names
 from tracegen.swarm.pool import CHUNK_SEEDS, begin
 from tracegen.swarm.trial import Outcome, try_seed
-from tracegen.watch.findings import By
+from tracegen.systems.amberio.watch.findings import By
 
 SCENARIO_SEEDS: Final = (1, 2)
 GROUP_GROWTH: Final = 6

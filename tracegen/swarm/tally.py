@@ -10,7 +10,7 @@ from rich.table import Table
 from tracegen.guide.coverage import actions, describe, never_reached
 from tracegen.scenario import NEMESES
 from tracegen.swarm.trial import Outcome
-from tracegen.watch.reached import Reached
+from tracegen.systems.amberio.watch.reached import Reached
 
 LINES_A_FAILURE: Final = 3
 BLOCK_SEEDS: Final = 100

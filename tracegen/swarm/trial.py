@@ -20,8 +20,8 @@ from tracegen.nemesis.inject import Injection
 from tracegen.places import RunPlaces
 from tracegen.scenario import Scenario
 from tracegen.swarm.corners import scenario_of
-from tracegen.watch.findings import By, look
-from tracegen.watch.reached import Reached
+from tracegen.systems.amberio.watch.findings import By, look
+from tracegen.systems.amberio.watch.reached import Reached
 
 IN_MEMORY: Final = Path("/dev/shm")
 TEXTS_MAX: Final = 20

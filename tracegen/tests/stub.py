@@ -5,9 +5,9 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from tracegen.backend.process import ProcessCluster
 from tracegen.places import RunPlaces
 from tracegen.scenario import ClusterShape
+from tracegen.systems.amberio.process_cluster import ProcessCluster
 
 STUB = (sys.executable, str(Path(__file__).parent / "stub_node.py"))
 

@@ -3,9 +3,9 @@
 import pytest
 
 from tracegen.archive.face import Change, Held
-from tracegen.archive.judge import Current, Keys, Past, acknowledged_too_early, compare
 from tracegen.archive.shape import ArchiveShape, ModeRule
 from tracegen.history import Kind, Operation, Outcome
+from tracegen.systems.amberio.archive.judge import Current, Keys, Past, acknowledged_too_early, compare
 
 KEYS = Keys("cluster/", "run/")
 SHAPE = ArchiveShape("s3", "write_through", (ModeRule("run/none/", "none"), ModeRule("run/back/", "write_back")))

@@ -14,9 +14,8 @@ import yaml
 from impl.archive.bucket import ALWAYS, Label
 from impl.errors import ArchiveError
 from tracegen.archive.face import WayFaults
-from tracegen.archive.s3 import BUCKET, S3Behind
 from tracegen.archive.shape import ArchiveShape
-from tracegen.backend.process import ProcessCluster
+from tracegen.backend.connection import HttpConnection
 from tracegen.backend.proxy import HOST
 from tracegen.backend.sim.archive import SimBucket
 from tracegen.backend.sim.loop import SimLoop
@@ -26,8 +25,9 @@ from tracegen.nemesis.inject import Injection, inject
 from tracegen.places import RunPlaces
 from tracegen.scenario import ARCHIVE_NEMESES, ClusterShape, FaultSpec
 from tracegen.schedule import PlannedFault
+from tracegen.systems.amberio.archive.s3 import BUCKET, S3Behind
+from tracegen.systems.amberio.process_cluster import ProcessCluster
 from tracegen.tests.stub import STUB
-from tracegen.workload.connection import HttpConnection
 
 pytestmark = pytest.mark.deep
 

@@ -14,11 +14,11 @@ import pytest
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-from tracegen.archive import s3_server
 from tracegen.archive.face import Held, WayFaults
-from tracegen.archive.s3 import BUCKET, S3Behind, S3Process
 from tracegen.backend.spawning import free_ports
 from tracegen.errors import HarnessError
+from tracegen.systems.amberio.archive import s3_server
+from tracegen.systems.amberio.archive.s3 import BUCKET, S3Behind, S3Process
 
 QUIET_S = 0.5
 """The time-out after which a client considers an answer lost."""

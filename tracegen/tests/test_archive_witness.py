@@ -3,8 +3,8 @@
 import pytest
 
 from tracegen.archive.face import Change
-from tracegen.archive.judge import Keys
-from tracegen.archive.witness import ArchiveEvent, accusations
+from tracegen.systems.amberio.archive.judge import Keys
+from tracegen.systems.amberio.archive.witness import ArchiveEvent, accusations
 
 KEYS = Keys("cluster/", "run/")
 

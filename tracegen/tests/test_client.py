@@ -13,13 +13,13 @@ from tracegen.errors import Lost
 from tracegen.history import Recorder, RunClock
 from tracegen.operations import Listed
 from tracegen.scenario import Workload
-from tracegen.workload.api import Api
-from tracegen.workload.asked import Version
-from tracegen.workload.client import Client, Shared
-from tracegen.workload.mix import Script
-from tracegen.workload.native import Native
-from tracegen.workload.pace import Appointments
-from tracegen.workload.s3 import S3
+from tracegen.systems.amberio.workload.api import Api
+from tracegen.systems.amberio.workload.asked import Version
+from tracegen.systems.amberio.workload.client import Client, Shared
+from tracegen.systems.amberio.workload.mix import Script
+from tracegen.systems.amberio.workload.native import Native
+from tracegen.systems.amberio.workload.pace import Appointments
+from tracegen.systems.amberio.workload.s3 import S3
 
 APPLIED = Answer(200, {}, b'{"generation":2}')
 REPLAYED = Answer(200, {}, b'{"generation":2,"idempotent_replay":true}')

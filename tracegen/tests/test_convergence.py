@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from tracegen.convergence import IN_HEAD_BYTES_MAX, Held
 from tracegen.history import Operation
+from tracegen.systems.amberio.convergence import IN_HEAD_BYTES_MAX, Held
 
 NODES = ("n1", "n2", "n3")
 DIGEST = "ab" * 32

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.discarded import TAKES_DISKS, discarded
 from tracegen.nemesis.inject import Injection
+from tracegen.systems.amberio.discarded import TAKES_DISKS, discarded
 
 
 def injection(nemesis: str, node: str) -> Injection:

@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from tracegen.backend.docker.cluster import DockerCluster
 from tracegen.backend.docker.disk import VolumeDisk
 from tracegen.backend.docker.links import FilteredWire
 from tracegen.history import Recorder, RunClock
@@ -15,6 +14,7 @@ from tracegen.nemesis.inject import Injection, inject
 from tracegen.places import RunPlaces
 from tracegen.scenario import ClusterShape, FaultSpec
 from tracegen.schedule import PlannedFault, links
+from tracegen.systems.amberio.docker_cluster import DockerCluster
 from tracegen.tests.engine import need_engine
 
 pytestmark = pytest.mark.containers

@@ -23,9 +23,9 @@ from tracegen.guide.vary import VARIATIONS, Variation
 from tracegen.places import RunPlaces
 from tracegen.scenario import Scenario
 from tracegen.swarm.draw import OF_LINKS, draw, may_both_be
-from tracegen.watch import events
-from tracegen.watch.findings import look
-from tracegen.watch.reached import reached, reached_in
+from tracegen.systems.amberio.watch import events
+from tracegen.systems.amberio.watch.findings import look
+from tracegen.systems.amberio.watch.reached import reached, reached_in
 from tracegen.writing import to_toml
 
 pytestmark = pytest.mark.simulations

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tracegen.history import FLUSH_LINES, Operation, Recorder, RunClock
-from tracegen.workload.window import RECENT_WRITES, Window
+from tracegen.systems.amberio.workload.window import RECENT_WRITES, Window
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from tracegen.mutants import catalogue, matrix_command
 from tracegen.mutants.auto.reach import Attempt, Reach
 from tracegen.mutants.matrix import Matrix, Trials, Worth
 from tracegen.scenario import Scenario
-from tracegen.watch.findings import By
+from tracegen.systems.amberio.watch.findings import By
 
 ANYWHERE, SELDOM, NEVER = "lowest-head", "evict-unsettled", "recover-once"
 EVERY_LINE = frozenset(range(1, 2000))

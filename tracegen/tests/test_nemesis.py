@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from tracegen.backend.process import ProcessCluster
 from tracegen.history import Recorder, RunClock
 from tracegen.nemesis.inject import Injection, inject
 from tracegen.scenario import NEMESES, FaultSpec
 from tracegen.schedule import PlannedFault, links
+from tracegen.systems.amberio.process_cluster import ProcessCluster
 from tracegen.tests.stub import stub_cluster
 
 NODES = ("n1", "n2")

@@ -13,7 +13,7 @@ from tracegen.history import Operation
 from tracegen.operations import COPIES, KINDS_OF, LISTS, OF_VERSIONS, REPLAYS
 from tracegen.places import RunPlaces
 from tracegen.scenario import Scenario
-from tracegen.watch.findings import look
+from tracegen.systems.amberio.watch.findings import look
 
 BEGIN = 'name = "story"\nsays = "Somebody writes, somebody reads."\nduration_s = 2.0\n'
 

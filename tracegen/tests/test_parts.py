@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tracegen.workload.parts import cut
+from tracegen.systems.amberio.workload.parts import cut
 
 
 @given(st.binary(max_size=200), st.integers(1, 8), st.text(max_size=5))

@@ -10,15 +10,15 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from tracegen.backend.process import ProcessCluster
 from tracegen.errors import HarnessError
 from tracegen.nemesis.inject import Injection
 from tracegen.places import RunPlaces, new_run
 from tracegen.report import Evidence, RunReport, reasons_against
 from tracegen.run import carry_out
 from tracegen.scenario import ClusterShape, FaultSpec, Scenario, Workload
+from tracegen.systems.amberio.process_cluster import ProcessCluster
+from tracegen.systems.amberio.workload import final
 from tracegen.tests.stub import STUB
-from tracegen.workload import final
 
 SHAPE = ClusterShape(2, 2, 2)
 PAUSE = FaultSpec("pause", at_s=0.2, for_s=0.3, target="n1")

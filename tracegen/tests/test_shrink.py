@@ -20,7 +20,7 @@ from tracegen.shrink.attempts import way
 from tracegen.shrink.passes import plainer_archive
 from tracegen.shrink.recorded import recorded, report_of
 from tracegen.shrink.shrinking import shrink, write
-from tracegen.watch.findings import look
+from tracegen.systems.amberio.watch.findings import look
 
 pytestmark = pytest.mark.simulations
 

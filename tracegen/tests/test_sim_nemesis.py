@@ -25,8 +25,8 @@ from tracegen.scenario import (
     SizeRange,
     Workload,
 )
-from tracegen.watch import register
-from tracegen.watch.findings import look
+from tracegen.systems.amberio.watch import register
+from tracegen.systems.amberio.watch.findings import look
 
 LOAD = Workload(
     clients_per_node=2,

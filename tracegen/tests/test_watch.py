@@ -15,8 +15,8 @@ from checker.split import by_key
 from tracegen import scenario as scenarios
 from tracegen.backend.sim.session import simulate
 from tracegen.places import RunPlaces
+from tracegen.systems.amberio.watch import events, register
 from tracegen.tests.corruption import ComposedRun, Line, can_be_ordered, corrupted, stories
-from tracegen.watch import events, register
 
 NODES = ("n1", "n2", "n3")
 STORIES = 160

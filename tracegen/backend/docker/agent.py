@@ -18,7 +18,6 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-HEALTH = b"GET /_/api/v1/healthz HTTP/1.1\r\nhost: node\r\nconnection: close\r\n\r\n"
 CHUNK_BYTES = 65536
 COPY = "/copy-of-the-disk"
 ROWS_MAX = 12
@@ -154,8 +153,8 @@ def _pieces(connection: sqlite3.Connection, draw: random.Random) -> Iterator[byt
         yield found[:PIECE_BYTES]
 
 
-async def cross(disk: str, host: str, port: int, patience_s: float) -> list[Any]:
-    """Send a health check. Returns answered, broken or stalled, and the time it took in milliseconds."""
+async def cross(disk: str, host: str, port: int, target: str, patience_s: float) -> list[Any]:
+    """Send `GET target`. Returns answered, broken or stalled, and the time it took in milliseconds."""
     clock = asyncio.get_running_loop().time
     start_s = clock()
     result = "stalled"
@@ -163,7 +162,7 @@ async def cross(disk: str, host: str, port: int, patience_s: float) -> list[Any]
         async with asyncio.timeout(patience_s):
             reader, writer = await asyncio.open_connection(host, port)
             try:
-                writer.write(HEALTH)
+                writer.write(f"GET {target} HTTP/1.1\r\nhost: node\r\nconnection: close\r\n\r\n".encode())
                 answer = await reader.read(CHUNK_BYTES)
                 result = "answered" if answer.startswith(b"HTTP/1.1 ") else "broken"
             finally:

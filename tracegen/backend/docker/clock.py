@@ -5,9 +5,8 @@ from email.utils import parsedate_to_datetime
 from pathlib import Path
 from typing import Final
 
-from tracegen.backend.node_config import HEALTH
+from tracegen.backend.connection import HttpConnection
 from tracegen.errors import Lost, NotSent
-from tracegen.workload.connection import HttpConnection
 
 LIBRARY: Final = "/opt/rig/libfaketime.so"
 THERE: Final = "/clock"
@@ -42,10 +41,10 @@ class NodeClock:
         new.replace(self._directory / NAME)
 
 
-async def reported_skew_ms(connection: HttpConnection) -> float | None:
-    """The error of the date in a node's HTTP answers in ms, to the second; None if it does not answer."""
+async def reported_skew_ms(connection: HttpConnection, target: str) -> float | None:
+    """The error of the date in a node's answer to `GET target` in ms, to the second; None if it does not answer."""
     try:
-        answer = await connection.request("GET", HEALTH, (), None, ANSWER_S)
+        answer = await connection.request("GET", target, (), None, ANSWER_S)
     except (Lost, NotSent):
         return None
     finally:

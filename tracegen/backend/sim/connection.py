@@ -12,7 +12,7 @@ from tracegen.backend.face import Answer
 from tracegen.backend.sim.node import CUT, LATE, settle
 from tracegen.backend.sim.transfer import draw_transfer
 from tracegen.errors import Lost, NotSent
-from tracegen.workload.native import BLOBS
+from tracegen.systems.amberio.workload.native import BLOBS
 
 if TYPE_CHECKING:
     from tracegen.backend.sim.cluster import SimCluster

@@ -13,8 +13,9 @@ from impl.errors import (
     RangeNotSatisfiable,
 )
 from impl.model import PART_BYTES
-from tracegen.archive.face import GENERATION, SHIP, Change
+from tracegen.archive.face import Change
 from tracegen.backend.sim.node import EPOCH_MS
+from tracegen.systems.amberio.archive.metadata import GENERATION, SHIP
 
 
 class _Upload:

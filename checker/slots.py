@@ -1,0 +1,21 @@
+"""The hashes by which sharded systems assign keys to slots. A manifest names the one that its system uses."""
+
+import binascii
+from collections.abc import Callable, Mapping
+from typing import Final, Literal
+
+import xxhash
+
+HashName = Literal["crc16", "crc32", "xxh64", "xxh3_64"]
+
+HASHES: Final[Mapping[HashName, Callable[[bytes], int]]] = {
+    "crc16": lambda key: binascii.crc_hqx(key, 0),  # XMODEM, as in Redis Cluster
+    "crc32": binascii.crc32,
+    "xxh64": xxhash.xxh64_intdigest,
+    "xxh3_64": xxhash.xxh3_64_intdigest,
+}
+
+
+def slot_of(key: str, total: int, hash_name: HashName) -> int:
+    """The slot of a key, from 0: the hash of its UTF-8 bytes, modulo `total`."""
+    return HASHES[hash_name](key.encode()) % total

@@ -1,0 +1,12 @@
+"""What the harness knows about Amberio from outside: its configuration, URLs, headers, slots and trace events.
+
+`process_cluster` and `docker_cluster` start it, `workload` has its clients, and `watch`, `archive`, `convergence` and
+`discarded` check what it did. Nothing here imports the server. docs/decisions.md, 9, lists what else is about Amberio.
+"""
+
+from pathlib import Path
+from typing import Final
+
+MANIFEST_NAME: Final = "spec/register.toml"
+"""The manifest of its traces as run.json names it: relative, so that a run can be judged on another machine."""
+MANIFEST: Final = Path(__file__).resolve().parents[3] / MANIFEST_NAME

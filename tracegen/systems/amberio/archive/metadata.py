@@ -1,0 +1,8 @@
+"""The user metadata that Amberio gives to the objects that it archives."""
+
+from typing import Final
+
+GENERATION: Final = "amberio-generation"
+"""The metadata key of an archived object that holds the generation of its head, in decimal."""
+SHIP: Final = "amberio-ship"
+"""The metadata key that holds the id of the event that shipped it."""

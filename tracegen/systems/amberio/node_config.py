@@ -1,0 +1,92 @@
+"""The configuration files of a run's nodes: all that the harness knows of the server besides its HTTP API."""
+
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+import yaml
+
+from tracegen.scenario import ClusterShape
+
+DRAIN_S: Final = 4.0  # how long a node may take to finish its requests when it is asked to stop
+REQUEST_S: Final = 3.0
+NO_SECTIONS: Final[Mapping[str, object]] = {}
+
+
+@dataclass(frozen=True)
+class Site:
+    """A node's address as the others reach it, and the paths of its disks and traces as the node sees them."""
+
+    node: str
+    host: str
+    port: int
+    disks: Sequence[str]
+    traces: str
+    bind_host: str = ""
+
+    @property
+    def address(self) -> str:
+        return f"{self.host}:{self.port}"
+
+
+def disks_below(directory: str, count: int) -> list[str]:
+    """The paths of a node's disks: the directory itself if there is one disk, otherwise numbered directories in it."""
+    return [directory] if count == 1 else [f"{directory}/{number}" for number in range(1, count + 1)]
+
+
+def node_config(
+    own: Site,
+    sites: Sequence[Site],
+    shape: ClusterShape,
+    secret: str,
+    *,
+    routes: Mapping[str, str],
+    archive: Mapping[str, object] = NO_SECTIONS,
+) -> dict[str, object]:
+    """One node's configuration. `routes` are the addresses at which it reaches other nodes, if not their own.
+
+    `archive`: the sections about the archive.
+    """
+    nodes = [
+        {
+            "node_id": site.node,
+            "bind_addr": f"{site.bind_host or site.host}:{site.port}",
+            "advertise_addr": site.address,
+            "disks": [{"path": path} for path in site.disks],
+        }
+        for site in sites
+    ]
+    healing: dict[str, object] = {
+        "enabled": shape.heal_every_s > 0,
+        "every_s": shape.heal_every_s or 1.0,
+        "tombstone_grace_s": shape.tombstones[0],
+        "tombstones_every_s": shape.tombstones[1],
+    }
+    if shape.parts_grace_s:
+        healing |= {"parts_every_s": shape.parts_every_s, "parts_grace_s": shape.parts_grace_s}
+    config: dict[str, object] = {
+        "initial_cluster": {
+            "nodes": nodes,
+            "replication": {"factor": shape.factor, "min_write_replicas": shape.min_write_replicas}
+            | ({"total_slots": shape.slots} if shape.slots else {}),
+        },
+        "auth": {"cluster_secret": secret},
+        "limits": {"lame_duck_s": 0, "drain_s": DRAIN_S, "request_s": REQUEST_S},
+        "trace": {"enabled": True, "directory": own.traces},
+        "logging": {"format": "json", "level": "info"},
+        "s3": {"anonymous": True, "part_bytes_min": 1},
+        "native": {"anonymous": True},
+        "monitoring": {"anonymous": ["healthz", "metrics"]},
+        "healing": healing,
+        "routes": dict(routes),
+    }
+    return config | dict(archive)
+
+
+def write_config(file: Path, config: dict[str, object]) -> None:
+    """Write a node's configuration, readable only by its owner: it contains the cluster's secret."""
+    descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+    with os.fdopen(descriptor, "w", encoding="utf-8") as opened:
+        yaml.safe_dump(config, opened, sort_keys=False)

@@ -1,0 +1,268 @@
+"""Checks that histories cannot express: a few exchanges with two nodes after the load, when all faults are healed.
+
+Each exchange has exactly one correct course. If a request is not answered, the checks end: liveness is tested
+elsewhere.
+"""
+
+import asyncio
+import hashlib
+import random
+import re
+from collections.abc import AsyncIterator, Sequence
+from functools import partial
+from typing import Final
+from urllib.parse import quote
+
+import msgspec
+
+from tracegen.backend.face import Answer, Connection
+from tracegen.errors import Lost, NotSent
+from tracegen.history import Operation
+from tracegen.systems.amberio.workload.client import Shared
+from tracegen.systems.amberio.workload.settings_model import DOCUMENTS, lost_setting
+from tracegen.systems.amberio.workload.shapes import bare, header
+from tracegen.systems.amberio.workload.uploads_model import UploadsModel
+
+CLIENT: Final = "final-talk-"
+RACES: Final = 3
+"""How often a bucket is deleted during a concurrent write."""
+
+
+class _NoAnswer(Exception):
+    """The node is overloaded or unavailable."""
+
+
+class _Written(msgspec.Struct):
+    generation: int
+    etag: str | None
+    version: str
+    blob_id: str
+
+
+async def talk(shared: Shared) -> list[str]:
+    """One line for each wrong answer."""
+    nodes = shared.cluster.nodes
+    one, other = (shared.cluster.connection(node) for node in (nodes[0], nodes[-1]))
+    exchanges = _in_s3(shared, one, other) if shared.workload.api == "s3" else _natively(shared, one, other)
+    wrong = []
+    try:
+        async for line in exchanges:
+            wrong.append(line)
+    except (_NoAnswer, NotSent, Lost):
+        pass
+    except msgspec.DecodeError as error:
+        wrong.append(f"a write was answered with what is no answer to it: {error}")
+    finally:
+        one.close()
+        other.close()
+    return wrong
+
+
+async def _ask(
+    shared: Shared,
+    connection: Connection,
+    method: str,
+    target: str,
+    headers: Sequence[tuple[str, str]] = (),
+    body: bytes | None = None,
+) -> Answer:
+    answer = await connection.request(method, target, headers, body, shared.workload.deadline_s)
+    if answer.status in (429, 500, 503, 507):
+        raise _NoAnswer
+    return answer
+
+
+# -- the native API
+
+
+async def _natively(shared: Shared, one: Connection, other: Connection) -> AsyncIterator[str]:
+    """Write two versions concurrently: each writer must get its own version's id, and both must keep their content."""
+    path = f"{shared.prefix}talk"
+    nodes = shared.cluster.nodes
+    made = await asyncio.gather(
+        _put_version(shared, one, nodes[0], path, b"one"), _put_version(shared, other, nodes[-1], path, b"other")
+    )
+    for written, body in zip(made, (b"one", b"other"), strict=True):
+        if int(written.version) != written.generation:
+            yield f"the write that made version {written.version} of {path} was told generation {written.generation}"
+        target = f"/_/api/v1/blobs/{quote(path)}?version={written.version}"
+        found = await _ask(shared, one, "GET", target)
+        blob_id = header(found, b"x-amberio-blob-id")
+        if (found.body, blob_id) != (body, written.blob_id):
+            yield f"version {written.version} of {path} is {found.body!r} with blob id {blob_id}, not {written.blob_id}"
+
+
+async def _put_version(shared: Shared, connection: Connection, node: str, path: str, body: bytes) -> _Written:
+    clock = shared.recorder.clock.now_us
+    client, begun_us = CLIENT + body.decode(), clock()
+    write_id = f"s{shared.seed}-{client}-1"
+    sha256 = hashlib.sha256(body).hexdigest()
+    answer, written = None, None
+    try:
+        target = f"/_/api/v1/blobs/{quote(path)}?versioned=true"
+        answer = await _ask(shared, connection, "PUT", target, (("x-amberio-write-id", write_id),), body)
+        if answer.status == 201:
+            written = msgspec.json.decode(answer.body, type=_Written)
+            return written
+        raise _NoAnswer
+    finally:
+        shared.recorder.record(
+            Operation(
+                client=client,
+                op=1,
+                kind="put",
+                path=path,
+                node=node,
+                invoke_us=begun_us,
+                return_us=None if written is None else clock(),
+                outcome="unknown" if written is None else "ok",
+                status=None if answer is None else answer.status,
+                write_id=write_id,
+                generation=None if written is None else written.generation,
+                etag=None if written is None or written.etag is None else bare(written.etag),
+                deleted=None if written is None else False,
+                size_bytes=len(body),
+                sha256=sha256,
+                version=None if written is None else int(written.version),
+                versioned=True,
+            )
+        )
+
+
+# -- S3
+
+
+async def _in_s3(shared: Shared, one: Connection, other: Connection) -> AsyncIterator[str]:
+    bucket = f"/{shared.prefix.partition('/')[0]}-talk"
+    await _ask(shared, one, "PUT", bucket, (), b"")
+    await _ask(shared, one, "PUT", f"{bucket}?versioning", (), _versioning("Enabled"))
+    exchanges = (
+        _delete_several(shared, one, bucket),
+        _complete_again(shared, one, other, bucket),
+        _write_the_null_version_again(shared, one, bucket),
+        _list_on_after_a_deleted_key(shared, one, bucket),
+        _tag_beside_a_write(shared, one, other, bucket),
+        _delete_a_bucket_of_markers(shared, one, f"{bucket}-markers"),
+    )
+    for exchange in exchanges:
+        async for line in exchange:
+            yield line
+    for number in range(RACES):
+        async for line in _delete_a_bucket(shared, one, other, f"{bucket}-{number}"):
+            yield line
+    if wrong := await _change_settings(shared, one, other, bucket):
+        yield wrong
+    if wrong := await _use_uploads(shared, one, f"{bucket}-uploads"):
+        yield wrong
+
+
+async def _change_settings(shared: Shared, one: Connection, other: Connection, bucket: str) -> str:
+    async def ask(connection: Connection, method: str, target: str, body: bytes | None) -> Answer:
+        return await _ask(shared, connection, method, target, (), body)
+
+    chance = random.Random(f"{shared.seed}/talk/settings")
+    return await lost_setting(bucket, partial(ask, one), partial(ask, other), chance)
+
+
+async def _use_uploads(shared: Shared, one: Connection, bucket: str) -> str:
+    async def ask(method: str, target: str, headers: Sequence[tuple[str, str]], body: bytes | None) -> Answer:
+        if method == "GET":  # the model repeats it itself
+            return await one.request(method, target, headers, body, shared.workload.deadline_s)
+        return await _ask(shared, one, method, target, headers, body)
+
+    await _ask(shared, one, "PUT", bucket, (), b"")
+    return await UploadsModel(ask, f"{bucket}/object", random.Random(f"{shared.seed}/talk/uploads")).first_difference()
+
+
+async def _delete_several(shared: Shared, one: Connection, bucket: str) -> AsyncIterator[str]:
+    """Delete two versions of an object in one request: both must be gone afterwards."""
+    puts = [await _ask(shared, one, "PUT", f"{bucket}/several", (), body) for body in (b"one", b"other")]
+    versions = [header(answer, b"x-amz-version-id") for answer in puts]
+    members = "".join(f"<Object><Key>several</Key><VersionId>{each}</VersionId></Object>" for each in versions)
+    headers = (("amz-sdk-invocation-id", f"talk-{shared.seed}"),)
+    answer = await _ask(shared, one, "POST", f"{bucket}?delete", headers, f"<Delete>{members}</Delete>".encode())
+    if answer.status != 200 or b"<Error>" in answer.body:
+        yield f"two versions cannot be deleted at once: {answer.status} {answer.body[:200]!r}"
+        return
+    for version in versions:
+        found = await _ask(shared, one, "GET", f"{bucket}/several?versionId={version}")
+        if found.status == 200:
+            yield f"version {version} was reported deleted, but is still there"
+
+
+async def _complete_again(shared: Shared, one: Connection, other: Connection, bucket: str) -> AsyncIterator[str]:
+    """Completing an upload again must return the first answer, even if the object has been replaced since."""
+    begun = await _ask(shared, one, "POST", f"{bucket}/upload?uploads", (), b"")
+    upload = begun.body.partition(b"<UploadId>")[2].partition(b"</UploadId>")[0].decode()
+    target = f"{bucket}/upload?uploadId={quote(upload)}"
+    part = await _ask(shared, one, "PUT", f"{target}&partNumber=1", (), b"part")
+    etag = header(part, b"etag")
+    document = f"<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>"
+    document += "</CompleteMultipartUpload>"
+    first = await _ask(shared, one, "POST", target, (), document.encode())
+    await _ask(shared, other, "PUT", f"{bucket}/upload", (), b"newer")
+    again = await _ask(shared, other, "POST", target, (), document.encode())
+    if (again.status, _etag(again)) != (first.status, _etag(first)):
+        yield f"an upload that was completed with {first.status} {_etag(first)} is {again.status} {_etag(again)} now"
+
+
+async def _write_the_null_version_again(shared: Shared, one: Connection, bucket: str) -> AsyncIterator[str]:
+    """A write without versioning must replace the null version, and become the current version."""
+    for status, body in (("Suspended", b"null"), ("Enabled", b"named"), ("Suspended", b"newest")):
+        await _ask(shared, one, "PUT", f"{bucket}?versioning", (), _versioning(status))
+        await _ask(shared, one, "PUT", f"{bucket}/null", (), body)
+    found = await _ask(shared, one, "GET", f"{bucket}/null")
+    if found.body != b"newest":
+        yield f"{found.body!r} is current, though the null version was written last"
+
+
+async def _list_on_after_a_deleted_key(shared: Shared, one: Connection, bucket: str) -> AsyncIterator[str]:
+    """A list that continues after a key that is gone has the next key, even if that begins with the other."""
+    await _ask(shared, one, "PUT", f"{bucket}/gone/next", (), b"next")
+    for query in ("versions&key-marker=gone&version-id-marker=999999", "list-type=2&start-after=gone", "marker=gone"):
+        listed = await _ask(shared, one, "GET", f"{bucket}?{query}&prefix=gone")
+        keys = re.findall(rb"<Key>(.*?)</Key>", listed.body)
+        if keys != [b"gone/next"]:
+            yield f"the list with {query} is {listed.status} with the keys {keys}, not only gone/next"
+
+
+async def _tag_beside_a_write(shared: Shared, one: Connection, other: Connection, bucket: str) -> AsyncIterator[str]:
+    """Tag an object while it gets the same bytes with other metadata: in either order, the new metadata stays."""
+    target, tags = f"{bucket}/null", DOCUMENTS["tagging"].format("other").encode()
+    await asyncio.gather(
+        _ask(shared, one, "PUT", target, (("x-amz-meta-age", "new"),), b"newest"),
+        _ask(shared, other, "PUT", f"{target}?tagging", (), tags),
+    )
+    if header(await _ask(shared, one, "GET", target), b"x-amz-meta-age") != "new":
+        yield f"tagging {target} has undone the metadata of a concurrent write"
+
+
+async def _delete_a_bucket_of_markers(shared: Shared, one: Connection, bucket: str) -> AsyncIterator[str]:
+    """A bucket is not empty while it has versions below delete markers."""
+    await _ask(shared, one, "PUT", bucket, (), b"")
+    await _ask(shared, one, "PUT", f"{bucket}?versioning", (), _versioning("Enabled"))
+    await _ask(shared, one, "PUT", f"{bucket}/key", (), b"kept")
+    await _ask(shared, one, "DELETE", f"{bucket}/key")
+    deleted = await _ask(shared, one, "DELETE", bucket)
+    if deleted.status != 409:
+        yield f"{bucket} has a version below a delete marker, and its deletion is answered with {deleted.status}"
+
+
+async def _delete_a_bucket(shared: Shared, one: Connection, other: Connection, bucket: str) -> AsyncIterator[str]:
+    """Delete a bucket during a concurrent write: if the write is acknowledged, its object must be there."""
+    await _ask(shared, one, "PUT", bucket, (), b"")
+    put, deleted = await asyncio.gather(
+        _ask(shared, one, "PUT", f"{bucket}/late", (), b"late"), _ask(shared, other, "DELETE", bucket)
+    )
+    if put.status == 200:
+        found = await _ask(shared, one, "GET", f"{bucket}/late")
+        if found.status != 200:
+            yield f"{bucket}/late was written while the bucket was deleted ({deleted.status}), and is {found.status}"
+
+
+def _versioning(status: str) -> bytes:
+    return f"<VersioningConfiguration><Status>{status}</Status></VersioningConfiguration>".encode()
+
+
+def _etag(answer: Answer) -> str:
+    return answer.body.partition(b"<ETag>")[2].partition(b"</ETag>")[0].decode()

@@ -1,0 +1,355 @@
+"""The S3 API from a client's point of view: requests to one bucket, and what each answer means for the history.
+
+Requests are not signed: the nodes of a run allow anonymous access. A path is bucket and key, as in the server's traces.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import pairwise
+from typing import Final
+from urllib.parse import quote
+from xml.etree import ElementTree
+
+from tracegen.backend.face import Answer, Cluster, Connection
+from tracegen.errors import HarnessError, Lost, NotSent
+from tracegen.history import Kind, ListedVersion
+from tracegen.systems.amberio.workload.asked import Read, Version, Write
+from tracegen.systems.amberio.workload.parts import cut
+from tracegen.systems.amberio.workload.shapes import (
+    NOTE,
+    NULL_VERSION,
+    Result,
+    bare,
+    content_type,
+    generation,
+    header,
+    other_type,
+    read_headers,
+    read_result,
+    refused,
+    unexpected,
+)
+from tracegen.systems.amberio.workload.sizes import Sizes
+
+BEGIN_S: Final = 20.0
+"""How long a healthy cluster may take to create a bucket."""
+TRY_AGAIN_S: Final = 0.1
+TAG_CHARACTERS: Final = 24
+DELIMITER: Final = "1"
+"""Some of the keys contain it, at different positions."""
+_NAMESPACE: Final = "{http://s3.amazonaws.com/doc/2006-03-01/}"
+
+
+class S3:
+    """See `api.Api`. `versioning` of the bucket during the load: off, enabled, or suspended."""
+
+    is_id_traced = False
+
+    def __init__(self, bucket: str, versioning: str) -> None:
+        self._bucket = bucket
+        self._versioning = versioning
+        self._sizes = Sizes()
+        self.delete_kind: Kind = "delete" if versioning == "off" else "mark"
+        self.is_versioned = versioning == "suspended"
+        self.lists: tuple[Kind, ...] = ("list",) if versioning == "off" else ("list", "list_versions")
+
+    async def begin(self, cluster: Cluster) -> None:
+        """Create the bucket. Its versioning is still the opposite of what the scenario wants, if it wants any.
+
+        Raises HarnessError if that fails although there are no faults.
+        """
+        await self._have(cluster, "Enabled" if self._versioning == "suspended" else None)
+
+    async def begin_load(self, cluster: Cluster) -> None:
+        """Enable or suspend versioning, as the scenario wants. Raises as `begin` does."""
+        if self._versioning != "off":
+            await self._have(cluster, self._versioning.title())
+            self.is_versioned = self._versioning == "enabled"
+
+    async def _have(self, cluster: Cluster, status: str | None) -> None:
+        connection = cluster.connection(cluster.nodes[0])
+        clock = asyncio.get_running_loop().time
+        end_s = clock() + BEGIN_S
+        reason = "no answer"
+        try:
+            while clock() < end_s:
+                with contextlib.suppress(NotSent, Lost):
+                    answer = await self._make(connection, status)
+                    if answer.status == 200:
+                        return
+                    reason = f"{answer.status} {answer.body[:200].decode('utf-8', 'replace')}"
+                await asyncio.sleep(TRY_AGAIN_S)
+        finally:
+            connection.close()
+        raise HarnessError(f"the bucket {self._bucket} cannot be made: {reason}")
+
+    async def _make(self, connection: Connection, status: str | None) -> Answer:
+        target = f"/{self._bucket}"
+        answer = await connection.request("PUT", target, (), b"", BEGIN_S)
+        if status is None or answer.status not in (200, 409):
+            return answer
+        document = f"<VersioningConfiguration><Status>{status}</Status></VersioningConfiguration>"
+        return await connection.request("PUT", f"{target}?versioning", (), document.encode(), BEGIN_S)
+
+    # -- writes
+
+    async def prepare(self, connection: Connection, write: Write, deadline_s: float) -> Write | Result:
+        """Upload the parts of a multipart upload. They are not visible in the object before it is completed."""
+        if not write.parts:
+            return write
+        note = ((NOTE, write.sent_id), ("content-type", content_type(write.sent_id)))
+        answer = await connection.request("POST", f"{_target(write.path)}?uploads", note, b"", deadline_s)
+        upload = _text(answer, "UploadId") if answer.status == 200 else None
+        if upload is None:
+            return replace(refused(answer), outcome="failed")
+        parts, etags = cut(write.body, write.parts, write.write_id), {}
+        for number, piece in parts.sent:
+            target = f"{_target(write.path)}?partNumber={number}&uploadId={quote(upload)}"
+            copied = _copied(write, piece)
+            answer = await connection.request("PUT", target, copied, b"" if copied else piece, deadline_s)
+            if answer.status != 200:
+                return replace(refused(answer), outcome="failed")
+            etags[number] = (_text(answer, "ETag") if copied else None) or header(answer, b"etag")
+        if write.hold_s:
+            await asyncio.sleep(write.hold_s)
+        return replace(write, upload=upload, part_etags=tuple((number, etags[number]) for number in parts.named))
+
+    async def write(self, connection: Connection, write: Write, deadline_s: float) -> Result:
+        path, body = _target(write.path), write.body
+        about = ((NOTE, write.sent_id), ("content-type", content_type(write.sent_id)))
+        headers = (("amz-sdk-invocation-id", write.sent_id), *write.condition.headers())
+        match write.kind:
+            case "mark" | "delete":
+                target = path + _of_version(write.version, "?")
+                return _deleted(await connection.request("DELETE", target, headers, None, deadline_s), write.version)
+            case "tag":
+                tags = f"<TagSet><Tag><Key>by</Key><Value>{write.write_id[-TAG_CHARACTERS:]}</Value></Tag></TagSet>"
+                document = f"<Tagging>{tags}</Tagging>".encode()
+                target = f"{path}?tagging{_of_version(write.version)}"
+                answer = await connection.request("PUT", target, headers, document, deadline_s)
+                if answer.status == 405 and write.version is not None:
+                    return Result("failed", 405)  # it is a delete marker
+                return _written(answer, None, deleted=None)
+            case "copy":
+                assert write.source is not None
+                source = _target(write.source) + _of_version(write.source_version, "?")
+                headers += (("x-amz-copy-source", source), ("x-amz-metadata-directive", "REPLACE"), *about)
+                answer = await connection.request("PUT", path, headers, b"", deadline_s)
+                if answer.status == 400 and write.source_version is not None and b"delete marker" in answer.body:
+                    return Result("failed", 400)
+                return _written(answer, _text(answer, "ETag"), deleted=False, note=write.sent_id)
+        if write.parts:
+            named = (f"<PartNumber>{number}</PartNumber><ETag>{etag}</ETag>" for number, etag in write.part_etags)
+            parts = "".join(f"<Part>{each}</Part>" for each in named)
+            document = f"<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>".encode()
+            target = f"{path}?uploadId={quote(write.upload)}"
+            headers += (("content-type", "application/xml"),)  # the type of the request's document, not of the object
+            answer = await connection.request("POST", target, headers, document, deadline_s)
+            result = _written(answer, _text(answer, "ETag"), deleted=False, note=write.sent_id)
+        else:
+            answer = await connection.request("PUT", path, (*headers, *about), body, deadline_s)
+            result = _written(answer, header(answer, b"etag"), deleted=False, note=write.sent_id)
+        self._sizes.learn(result.etag, len(body))
+        return result
+
+    # -- reads
+
+    async def read(self, connection: Connection, read: Read) -> Result:
+        if read.kind == "list":
+            return await self._list(connection, read)
+        if read.kind == "list_versions":
+            return await self._list_versions(connection, read)
+        target = _target(read.path) + _of_version(read.version, "?")
+        headers = read_headers(read.condition, read.span)
+        answer = await connection.request("GET", target, headers, None, read.deadline_s)
+        found = read_result(answer, read.condition, read.span)
+        if found is not None:
+            if answer.status not in (200, 206):
+                return replace(found, version=_version(answer))
+            note = header(answer, NOTE.encode()) or ""
+            if wrong := other_type(answer, note):
+                return unexpected(answer, wrong)
+            return replace(found, version=_version(answer), note=note)
+        is_marker = header(answer, b"x-amz-delete-marker") == "true"
+        number = generation(answer)
+        match answer.status:
+            case 404 if number is not None:
+                version = _version(answer) if is_marker else None
+                return Result("ok", 404, number, deleted=number > 0, version=version)
+            case 405 if read.version is not None and is_marker:
+                return Result("ok", 405, number, deleted=True, version=_version(answer))
+            case 404:
+                return unexpected(answer, "no x-amberio-generation")
+        return refused(answer)
+
+    async def _list(self, connection: Connection, read: Read) -> Result:
+        """All paths with this prefix that have an object, with their ETags."""
+        listed: list[tuple[str, str]] = []
+        first = f"/{self._bucket}?list-type=2&max-keys={read.page}&prefix={quote(self._key(read.path))}"
+        target = first
+        while True:
+            answer = await connection.request("GET", target, (), None, read.deadline_s)
+            page = _document(answer)
+            if page is None:
+                return refused(answer)
+            for entry in page.iter(f"{_NAMESPACE}Contents"):
+                path = f"{self._bucket}/{_of(entry, 'Key')}"
+                if listed and path.encode() <= listed[-1][0].encode():
+                    return unexpected(answer, f"{path} is listed after {listed[-1][0]}")
+                etag = bare(_of(entry, "ETag"))
+                if wrong := self._sizes.fault(path, etag, int(_of(entry, "Size"))):
+                    return unexpected(answer, wrong)
+                listed.append((path, etag or ""))
+            if _of(page, "IsTruncated") != "true":
+                return Result(outcome="ok", status=200, listed=listed)
+            target = f"{first}&continuation-token={quote(_of(page, 'NextContinuationToken'), safe='')}"
+
+    async def check_lists(self, connection: Connection, prefix: str, deadline_s: float) -> str:
+        """See `api.Api`: listings with a delimiter, two entries per page, must have the right groups and keys."""
+        whole = await self._list(connection, Read("", 0, "list", prefix, "", deadline_s))
+        keys = [self._key(path) for path, _ in whole.listed or ()]
+        start = len(self._key(prefix))
+        expected = sorted({key[: at + 1] if (at := key.find(DELIMITER, start)) >= 0 else key for key in keys})
+        first = f"/{self._bucket}?list-type=2&max-keys=2&delimiter={DELIMITER}&prefix={quote(self._key(prefix))}"
+        found: list[str] = []
+        target = first
+        while len(found) <= len(expected):
+            page = _document(await connection.request("GET", target, (), None, deadline_s))
+            if page is None:
+                return ""  # no answer: this is checked elsewhere
+            found += [_of(entry, "Prefix") for entry in page.iter(f"{_NAMESPACE}CommonPrefixes")]
+            found += [_of(entry, "Key") for entry in page.iter(f"{_NAMESPACE}Contents")]
+            if _of(page, "IsTruncated") != "true":
+                break
+            target = f"{first}&continuation-token={quote(_of(page, 'NextContinuationToken'), safe='')}"
+        return "" if sorted(found) == expected else f"by delimiter {DELIMITER}, {found} are listed, and not {expected}"
+
+    async def _list_versions(self, connection: Connection, read: Read) -> Result:
+        """All versions and delete markers of all paths with this prefix."""
+        versions: list[ListedVersion] = []
+        first = target = f"/{self._bucket}?versions&max-keys={read.page}&prefix={quote(self._key(read.path))}"
+        while True:
+            answer = await connection.request("GET", target, (), None, read.deadline_s)
+            page = _document(answer)
+            if page is None:
+                return refused(answer)
+            found = [_listed(entry, self._bucket) for entry in page if entry.tag in _ENTRIES]
+            if wrong := _out_of_order(versions[-1:], found) or self._other_size(page, found):
+                return unexpected(answer, wrong)
+            versions += found
+            if _of(page, "IsTruncated") != "true":
+                return Result(outcome="ok", status=200, versions=versions)
+            key, version = _of(page, "NextKeyMarker"), _of(page, "NextVersionIdMarker")
+            target = f"{first}&key-marker={quote(key, safe='')}&version-id-marker={quote(version, safe='')}"
+
+    def _other_size(self, page: ElementTree.Element, found: Sequence[ListedVersion]) -> str:
+        """What is wrong with the sizes on a page of versions; delete markers have none."""
+        sizes = [int(_of(entry, "Size") or 0) for entry in page if entry.tag in _ENTRIES]
+        faults = (self._sizes.fault(each.path, each.etag, size) for each, size in zip(found, sizes, strict=True))
+        return next(filter(None, faults), "")
+
+    def _key(self, path: str) -> str:
+        return path.removeprefix(f"{self._bucket}/")
+
+
+_ENTRIES: Final = (f"{_NAMESPACE}Version", f"{_NAMESPACE}DeleteMarker")
+
+
+def _listed(entry: ElementTree.Element, bucket: str) -> ListedVersion:
+    return ListedVersion(
+        path=f"{bucket}/{_of(entry, 'Key')}",
+        version=_number(_of(entry, "VersionId")),
+        is_latest=_of(entry, "IsLatest") == "true",
+        deleted=entry.tag.endswith("DeleteMarker"),
+        etag=bare(_of(entry, "ETag")),
+    )
+
+
+def _out_of_order(before: Sequence[ListedVersion], page: Sequence[ListedVersion]) -> str:
+    """What is wrong with a page of versions. Each page shows a path at one moment, and the next page at a later one."""
+    for earlier, later in pairwise((*before, *page)):
+        if later.path.encode() < earlier.path.encode():
+            return f"{later.path} is listed after {earlier.path}"
+    for last, first in zip(before[-1:], page, strict=False):
+        if first.version != NULL_VERSION and (first.path, first.version) == (last.path, last.version):
+            return f"{first.path}: version {first.version} is on two pages"
+    for earlier, later in pairwise(page):
+        has_ids = NULL_VERSION not in (earlier.version, later.version)
+        if later.path == earlier.path and has_ids and later.version >= earlier.version:
+            return f"{later.path}: version {later.version} is listed after {earlier.version}"
+    seen: set[tuple[str, int]] = set()
+    latest: set[str] = set()
+    for each in page:
+        if (each.path, each.version) in seen:
+            return f"{each.path}: version {each.version} is listed twice"
+        if each.is_latest and each.path in latest:
+            return f"{each.path}: two versions are listed as the latest"
+        seen.add((each.path, each.version))
+        latest.update([each.path] if each.is_latest else [])
+    return ""
+
+
+def _copied(write: Write, piece: bytes) -> tuple[tuple[str, str], ...]:
+    """The headers that copy this part from the source; none if it has other bytes, or there is no source."""
+    if not write.source_etag or write.source is None or (first := write.body.find(piece)) < 0:
+        return ()
+    return (
+        ("x-amz-copy-source", _target(write.source)),
+        ("x-amz-copy-source-range", f"bytes={first}-{first + len(piece) - 1}"),
+        ("x-amz-copy-source-if-match", f'"{write.source_etag}"'),
+    )
+
+
+def _deleted(answer: Answer, version: Version | None) -> Result:
+    """The result of a DELETE. If it named a version, the answer does not show what is current now."""
+    if answer.status != 204:
+        return refused(answer)
+    number = generation(answer)
+    if number is None:
+        return unexpected(answer, "no x-amberio-generation")
+    is_gone = None if version is not None else number > 0
+    return Result("ok", 204, number, deleted=is_gone, version=_version(answer))
+
+
+def _written(answer: Answer, etag: str | None, *, deleted: bool | None, note: str | None = None) -> Result:
+    if answer.status != 200:
+        return refused(answer)
+    number = generation(answer)
+    if number is None:
+        return unexpected(answer, "no x-amberio-generation")
+    return Result("ok", 200, number, bare(etag), deleted=deleted, note=note, version=_version(answer))
+
+
+def _version(answer: Answer) -> int | None:
+    version = header(answer, b"x-amz-version-id")
+    return _number(version) if version else None
+
+
+def _number(version: str) -> int:
+    return NULL_VERSION if version == "null" else int(version)
+
+
+def _of_version(version: Version | None, begin: str = "&") -> str:
+    """The query parameter for this version; "" for the current one."""
+    if version is None:
+        return ""
+    return f"{begin}versionId={'null' if version.id == NULL_VERSION else version.id}"
+
+
+def _target(path: str) -> str:
+    return f"/{quote(path)}"
+
+
+def _document(answer: Answer) -> ElementTree.Element | None:
+    return ElementTree.fromstring(answer.body) if answer.status == 200 else None
+
+
+def _text(answer: Answer, name: str) -> str | None:
+    found = _document(answer)
+    return None if found is None else _of(found, name) or None
+
+
+def _of(element: ElementTree.Element, name: str) -> str:
+    return element.findtext(f"{_NAMESPACE}{name}", "")

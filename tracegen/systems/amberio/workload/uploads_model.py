@@ -1,0 +1,172 @@
+"""Random requests about the multipart uploads of one object, each compared with a model of what S3 promises.
+
+For a time when all faults are healed and nobody else uses the object: then each request has one right answer. The
+bodies repeat, and uploads stay open for seconds, so nodes may have evicted or collected what only an upload needs.
+"""
+
+import asyncio
+import contextlib
+import random
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+from urllib.parse import quote
+
+from tracegen.backend.face import Answer
+from tracegen.errors import Lost, NotSent
+from tracegen.systems.amberio.workload.shapes import header
+
+STEPS: Final = 30
+UPLOADS_MAX: Final = 3
+NUMBERS: Final = (1, 2, 3)
+BODIES: Final = (b"one" * 40, b"other" * 30, b"third" * 20)
+REST_S: Final = (0.5, 5.0)
+"""Long enough for an object to be archived, checked again, and evicted."""
+READ_S: Final = 10.0
+"""How long a healthy cluster may take to return a body."""
+AGAIN_S: Final = 0.2
+
+Ask = Callable[[str, str, Sequence[tuple[str, str]], bytes | None], Awaitable[Answer]]
+"""Sends method, target, headers and body; for a GET, it raises only Lost and NotSent."""
+Named = Sequence[tuple[int, str]]
+"""The numbers and etags of the parts that a completion asks for."""
+
+
+@dataclass
+class _Upload:
+    """An upload that is neither completed nor aborted: its parts, and the etags of those that were replaced."""
+
+    id: str
+    parts: dict[int, tuple[str, bytes]] = field(default_factory=dict)
+    replaced: list[tuple[int, str]] = field(default_factory=list)
+
+    @property
+    def named(self) -> Named:
+        return [(number, etag) for number, (etag, _) in sorted(self.parts.items())]
+
+    @property
+    def body(self) -> bytes:
+        return b"".join(body for _, (_, body) in sorted(self.parts.items()))
+
+
+class UploadsModel:
+    """The object at `target`, which does not exist yet, and its uploads."""
+
+    def __init__(self, ask: Ask, target: str, chance: random.Random) -> None:
+        self._ask = ask
+        self._target = target
+        self._chance = chance
+        self._open: list[_Upload] = []
+        self._content: bytes | None = None
+
+    async def first_difference(self) -> str:
+        """Send random requests, and return what was wrong first, or "".
+
+        One upload stays open at the end: the audit of the disks looks for its parts.
+        """
+        for step in (self._begin, self._send_all, self._complete_last, *(self._step,) * STEPS):
+            if wrong := await step():
+                return wrong
+        await asyncio.sleep(max(REST_S))
+        for upload in self._open[1:]:
+            if wrong := await self._complete(upload):
+                return wrong
+        return ""
+
+    async def _send_all(self) -> str:
+        """Upload every body as a part, so that later uploads have parts in common with the object."""
+        for number, body in zip(NUMBERS, BODIES, strict=True):
+            if wrong := await self._send(self._open[-1], number, body):
+                return wrong
+        return ""
+
+    async def _complete_last(self) -> str:
+        return await self._complete(self._open[-1])
+
+    async def _step(self) -> str:
+        chance = self._chance
+        if not self._open or (len(self._open) < UPLOADS_MAX and chance.random() < 0.1):
+            return await self._begin()
+        if chance.random() < 0.1:
+            await asyncio.sleep(chance.uniform(*REST_S))
+            return await self._check_content()
+        upload = chance.choice(self._open)
+        if len(upload.parts) < len(NUMBERS) and chance.random() < 0.5:
+            return await self._send_any(upload)
+        does = (self._send_any, self._complete_wrongly, self._complete_if_absent, self._complete, self._abort)
+        (step,) = chance.choices(does, (6, 3, 3, 3, 1))
+        return await step(upload)
+
+    async def _begin(self) -> str:
+        answer = await self._ask("POST", f"{self._target}?uploads", (), b"")
+        found = answer.body.partition(b"<UploadId>")[2].partition(b"</UploadId>")[0].decode()
+        self._open.append(_Upload(found))
+        return "" if found else f"an upload cannot be begun: {answer.status}"
+
+    async def _send_any(self, upload: _Upload) -> str:
+        return await self._send(upload, self._chance.choice(NUMBERS), self._chance.choice(BODIES))
+
+    async def _send(self, upload: _Upload, number: int, body: bytes) -> str:
+        """Upload a part, which may replace an earlier one."""
+        answer = await self._ask("PUT", f"{self._of(upload)}&partNumber={number}", (), body)
+        etag = header(answer, b"etag")
+        if number in upload.parts and upload.parts[number][0] != etag:
+            upload.replaced.append((number, upload.parts[number][0]))
+        upload.parts[number] = etag, body
+        return "" if answer.status == 200 else f"a part of an open upload is refused: {answer.status}"
+
+    async def _complete(self, upload: _Upload) -> str:
+        """Complete the upload with all its parts, which must work."""
+        if not upload.parts:
+            return await self._abort(upload)
+        answer = await self._completed(upload, upload.named)
+        if answer.status != 200:
+            return f"an upload cannot be completed with its own parts: {answer.status} {answer.body[:200]!r}"
+        self._open.remove(upload)
+        self._content = upload.body
+        return await self._check_content()
+
+    async def _complete_wrongly(self, upload: _Upload) -> str:
+        """Name a part that has been replaced since: this must be refused, and leave the upload as it is."""
+        gone = [pair for pair in upload.replaced if upload.parts[pair[0]][0] != pair[1]]
+        if not gone:
+            return ""
+        answer = await self._completed(upload, [self._chance.choice(gone)])
+        return "" if answer.status == 400 else f"a part that was replaced is taken for another one: {answer.status}"
+
+    async def _complete_if_absent(self, upload: _Upload) -> str:
+        """A refused condition must leave the upload as it is."""
+        if self._content is None or not upload.parts:
+            return ""
+        answer = await self._completed(upload, upload.named, (("if-none-match", "*"),))
+        return "" if answer.status == 412 else f"an upload replaced an object that must not exist: {answer.status}"
+
+    async def _abort(self, upload: _Upload) -> str:
+        answer = await self._ask("DELETE", self._of(upload), (), None)
+        self._open.remove(upload)
+        return "" if answer.status == 204 else f"an open upload cannot be aborted: {answer.status}"
+
+    async def _completed(self, upload: _Upload, named: Named, headers: Sequence[tuple[str, str]] = ()) -> Answer:
+        parts = "".join(f"<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>" for number, etag in named)
+        document = f"<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>"
+        return await self._ask("POST", self._of(upload), headers, document.encode())
+
+    async def _check_content(self) -> str:
+        """The object must have the bytes of the last completed upload, and return them soon."""
+        clock = asyncio.get_running_loop().time
+        end_s = clock() + READ_S
+        status, content = (404, b"") if self._content is None else (200, self._content)
+        found = "not answered"
+        while clock() < end_s:
+            with contextlib.suppress(Lost, NotSent):
+                answer = await self._ask("GET", self._target, (), None)
+                if answer.status == status and (status == 404 or answer.body == content):
+                    return ""
+                found = f"{answer.status} with {len(answer.body)} bytes"
+                if answer.status < 500:
+                    break
+            await asyncio.sleep(AGAIN_S)
+        return f"the object is {found}, not {status} with {len(content)}"
+
+    def _of(self, upload: _Upload) -> str:
+        return f"{self._target}?uploadId={quote(upload.id)}"
