@@ -38,6 +38,7 @@ nav:
       - Serve block volumes: volumes.md
       - Test any S3 store: certificate.md
       - Test your own system: systems.md
+      - Write traces: emitters.md
       - Gate merges: gating.md
       - Contribute: contributing.md
   - Reference:
