@@ -3,6 +3,7 @@
 import typer
 
 from checker.conditions_command import conditions_command
+from checker.consistency.command import history_command
 from checker.exit_codes import EXIT_CODES
 from checker.explore_command import explore_command
 from checker.model_command import model_command
@@ -12,6 +13,7 @@ from checker.weaken_command import weaken_command
 app = typer.Typer(no_args_is_help=True, add_completion=False, help=__doc__)
 for name, command in (
     ("verify", verify_command),
+    ("history", history_command),
     ("model", model_command),
     ("weaken", weaken_command),
     ("explore", explore_command),

@@ -20,6 +20,11 @@ EXIT_CODES: Final = {
         "refused: the summary and report.html say what, and why",
         "could not check: bad input, an inadequate run, no Java, or no time",
     ),
+    "history": ExitCodes(
+        "accepted",
+        "refused: the output has the operations that cannot be explained",
+        "undecided: bad input, a history that shows nothing, or no time",
+    ),
     "model": ExitCodes(
         "every model holds, and every twin is refuted",
         "a model or a twin is wrong: the output names it",

@@ -22,6 +22,7 @@ from checker.consistency.history import (
 from checker.consistency.judging import judge
 from checker.consistency.model import Model, Signature
 from checker.consistency.reports import as_text, write_reports
+from checker.consistency.sequential import SequentialModel
 from checker.consistency.verdict import Anomaly, Verdict
 
 __all__ = [
@@ -32,6 +33,7 @@ __all__ = [
     "Model",
     "Operation",
     "Outcome",
+    "SequentialModel",
     "Signature",
     "Verdict",
     "as_text",

@@ -27,7 +27,7 @@ def find_model(name: str) -> Model:
         raise CannotCheck(f"there is no model {name!r}; name a Python file, or one of {', '.join(model_names())}")
     try:
         found = runpy.run_path(name).get("MODEL") if is_file else entry_points(group=ENTRY_POINTS)[name].load()
-    except Exception as error:  # a user's code
+    except (Exception, SystemExit) as error:  # a user's exit code would look like a verdict
         raise CannotCheck(f"the model {name} cannot be loaded: {type(error).__name__}: {error}") from error
     if not isinstance(found, Model):
         raise CannotCheck(f"{name} provides {found!r}, not an instance of Model; a file ends with `MODEL = MyModel()`")

@@ -5,6 +5,7 @@ Times are microseconds on one monotonic clock that all clients share. Lines may 
 
 import json
 import math
+import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final, Literal
@@ -91,19 +92,21 @@ def write_history(history: History, file: Path) -> None:
         out.writelines(map(encode_line, history.faults))
 
 
-def read_history(run_or_file: Path) -> History:
+def read_history(run_or_file: Path, deadline_s: float = math.inf) -> History:
     """Read a history file, or the one in a run directory. Raises CannotCheck with the line that is wrong.
 
-    A last line that a crash has cut short is ignored.
+    A last line that a crash has cut short is ignored. Reading for longer than `deadline_s` raises CannotCheck, too.
     """
     file = run_or_file / HISTORY_FILE if run_or_file.is_dir() else run_or_file
     operations: dict[int, Operation] = {}
     faults = []
-    number = 0
+    number, end = 0, time.monotonic() + deadline_s
     try:
         with file.open("rb") as lines:
             for line in lines:
                 number += 1
+                if time.monotonic() > end:
+                    raise CannotCheck(f"the deadline passed at line {number:,} of {file}; use a longer --deadline")
                 record = _decode(line)
                 if isinstance(record, Fault):
                     faults.append(record)

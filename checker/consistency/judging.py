@@ -77,7 +77,7 @@ def _steps(model: Model, operations: Sequence[Operation]) -> Iterator[_Progress]
             yield _Finished(key, sum(map(model.is_evidence, [each for each in own if each.outcome == "ok"])))
         except CannotCheck as error:
             yield _GivenUp(f"{place}{error}")
-        except Exception as error:  # the model may be a user's
+        except (Exception, SystemExit) as error:  # the model may be a user's
             frame = traceback.extract_tb(error.__traceback__)[-1]
             yield _GivenUp(f"{place}the model raised {error!r} at {frame.filename}:{frame.lineno}")
 

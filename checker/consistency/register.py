@@ -8,9 +8,9 @@ values must each come before the other, and no read ended before the write of it
 
 import math
 from bisect import bisect_left
-from collections import defaultdict
 from collections.abc import Hashable, Iterable, Sequence
 from itertools import pairwise
+from operator import itemgetter
 from typing import NamedTuple
 
 
@@ -27,50 +27,45 @@ class Access(NamedTuple):
     about: object = None
 
 
-class _Zone(NamedTuple):
-    """One value: when the first of its operations ended and when the last one began, and these two operations."""
-
-    first_end: float
-    last_begin: float
-    ended: Access
-    begun: Access
+# Of one value: when the first of its operations ended and when the last one began, and these two operations.
+_Zone = tuple[float, float, Access, Access]
 
 
 def contradiction(accesses: Iterable[Access], initial: Hashable = None) -> tuple[Access, ...]:
     """A few operations that no order explains; empty if there is an order. `initial` is the value before all writes."""
-    by_value: defaultdict[Hashable, list[Access]] = defaultdict(list)
-    by_value[initial].append(Access(True, initial, -math.inf, -math.inf))
-    for access in accesses:
-        by_value[access.value].append(access)
-    zones = []
-    for own in by_value.values():
-        write = next((each for each in own if each.is_write), None)
-        if write is None:
-            return (own[0],)  # nobody wrote it
-        early = next((each for each in own if each.ended < write.begun), None)
-        if early is not None:
-            return early, write
-        if len(own) == 1 and write.ended == math.inf:
-            continue  # never read: it may not have taken effect
-        ended, begun = min(own, key=lambda each: each.ended), max(own, key=lambda each: each.begun)
-        zones.append(_Zone(ended.ended, begun.begun, ended, begun))
-    return _crossing(zones)
+    every = [Access(True, initial, -math.inf, -math.inf), *accesses]
+    writes = [each for each in every if each.is_write]
+    numbers = {write.value: number for number, write in enumerate(writes)}
+    first_ended, last_begun = writes.copy(), writes.copy()
+    for read in every:
+        if read.is_write:
+            continue
+        number = numbers.get(read.value)
+        if number is None:
+            return (read,)  # nobody wrote it
+        if read.ended < writes[number].begun:
+            return read, writes[number]
+        if read.ended < first_ended[number].ended:
+            first_ended[number] = read
+        if read.begun > last_begun[number].begun:
+            last_begun[number] = read
+    return _crossing([(one.ended, other.begun, one, other) for one, other in zip(first_ended, last_begun, strict=True)])
 
 
 def _crossing(zones: Sequence[_Zone]) -> tuple[Access, ...]:
     """The operations that force each of two values before the other."""
-    lasting = sorted((zone for zone in zones if zone.first_end < zone.last_begin), key=lambda zone: zone.first_end)
+    lasting = sorted((zone for zone in zones if zone[0] < zone[1]), key=itemgetter(0))
     for zone, following in pairwise(lasting):
-        if following.first_end < zone.last_begin:
-            return _accesses_of(zone, following)
-    ends = [zone.first_end for zone in lasting]
-    for zone in zones:  # over while another value was seen before and after it
-        at = bisect_left(ends, zone.last_begin) - 1
-        if at >= 0 and lasting[at] is not zone and zone.first_end < lasting[at].last_begin:
-            return _accesses_of(lasting[at], zone)
+        if following[0] < zone[1]:
+            return _in_order(*zone[2:], *following[2:])
+    ends = [zone[0] for zone in lasting]
+    for first_end, last_begin, ended, begun in zones:
+        if first_end >= last_begin:  # is it over while another value is seen before and after it?
+            at = bisect_left(ends, last_begin) - 1
+            if at >= 0 and first_end < lasting[at][1]:
+                return _in_order(*lasting[at][2:], ended, begun)
     return ()
 
 
-def _accesses_of(one: _Zone, other: _Zone) -> tuple[Access, ...]:
-    found = dict.fromkeys((one.ended, one.begun, other.ended, other.begun))
-    return tuple(sorted(found, key=lambda access: access.begun))
+def _in_order(*accesses: Access) -> tuple[Access, ...]:
+    return tuple(sorted({id(each): each for each in accesses}.values(), key=lambda access: access.begun))

@@ -81,7 +81,7 @@ def _summary(verdict: Verdict) -> str:
         _counted(verdict.anomaly_counts),
         verdict.outcomes and f"operations: {_counted(verdict.outcomes)}",
         _keys(verdict) and f"keys: {_counted(_keys(verdict))}",
-        f"{verdict.observations:,} observations; {verdict.elapsed_s:.1f} s",
+        f"observations: {verdict.observations:,}; {verdict.elapsed_s:.1f} s",
     ]
     return "; ".join(str(part) for part in parts if part)
 

@@ -12,7 +12,7 @@ Status = Literal["accepted", "refused", "undecided"]
 class Anomaly(msgspec.Struct, frozen=True):
     """Something that the model forbids: its name ("stale-read", "G1c"), and why in a sentence or a few lines.
 
-    `witness` are the few operations that contradict each other, whatever the others returned. `judge` fills in `key`.
+    `witness` are the few operations that show it; docs/histories.md says in what sense. `judge` fills in `key`.
     """
 
     name: str

@@ -5,6 +5,7 @@ import sys
 
 BENCHMARKS = (
     "checker",
+    "histories",
     "server",
     "memory",
     "simulator",

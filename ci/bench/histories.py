@@ -1,0 +1,52 @@
+"""How fast are histories judged, and how well is the deadline kept? `python -m ci.bench histories` prints a table.
+
+Histories come from simulated systems: about ten operations in progress, one object, a tenth of the outcomes unknown.
+A transaction has one to four steps. Reading the file is timed on its own.
+"""
+
+import gc
+import os
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from random import Random
+
+from checker.consistency import History, find_model, judge, read_history, write_history
+from checker.tests.consistency.reference import LISTS, SYSTEMS, System, simulate, weak_database
+
+AMPLE_S = 300
+
+
+@contextmanager
+def timed(label: str) -> Iterator[list[str]]:
+    """Print a row, with whatever the block adds to the list."""
+    remarks: list[str] = []
+    started, cpu_before_s = time.monotonic(), sum(os.times()[:4])
+    yield remarks
+    print(f"  {label:48}{time.monotonic() - started:6.2f} s{sum(os.times()[:4]) - cpu_before_s:7.2f} CPU s ", *remarks)
+
+
+def measure(title: str, system: System, count: int, *models: tuple[str, float]) -> None:
+    """Judge one history by each model, with its deadline in seconds."""
+    print(f"{count:,} {title}")
+    with tempfile.TemporaryDirectory() as folder:
+        file = Path(folder, "history.ndjson")
+        write_history(History(simulate(system, Random(1), count, clients=10)), file)
+        gc.collect()
+        with timed("read the file"):
+            history = read_history(file)
+    for name, deadline_s in models:
+        with timed(f"{name}, deadline {deadline_s} s") as remarks:
+            verdict = judge(find_model(name), history, deadline_s)
+            remarks += [verdict.status, *verdict.anomaly_counts]
+
+
+def main() -> None:
+    serializable = ("append:serializable", AMPLE_S)
+    measure("reads and writes", SYSTEMS["register"], 1_000_000, ("register", AMPLE_S), ("register", 1))
+    measure("reads, writes and cas", SYSTEMS["cas-register"], 100_000, ("cas-register", AMPLE_S))
+    measure("serial transactions", LISTS, 100_000, serializable, ("append:strict-serializable", AMPLE_S))
+    skewed = weak_database(Random(1), snapshots=True)
+    measure("transactions with write skew", skewed, 100_000, ("append:snapshot-isolation", AMPLE_S), serializable)
