@@ -5,6 +5,7 @@ import signal
 import sys
 import time
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final, Literal
 
 import msgspec
@@ -54,7 +55,7 @@ class Checked:
     seconds: float
 
 
-async def verify(places: RunPlaces) -> Checked:
+async def verify(places: RunPlaces, manifest: Path | None = None) -> Checked:
     """Run the checker on a run. Raises HarnessError if it leaves no verdict at all, not even 'unchecked'."""
     start_s = time.monotonic()
     file = places.verdict
@@ -65,6 +66,7 @@ async def verify(places: RunPlaces) -> Checked:
         "checker",
         "verify",
         str(places.root),
+        *(() if manifest is None else ("--manifest", str(manifest))),
         "--timeout",
         str(TLC_S),
         stdin=asyncio.subprocess.DEVNULL,

@@ -69,9 +69,9 @@ EXIT_CODES: Final = {
         "could not be tried",
     ),
     "system": ExitCodes(
-        "some order of the operations explains every key",
-        "none does: the output has the few operations that show it",
-        "could not be tried",
+        "accepted, and every kind of fault took effect",
+        "refused: the output has the few operations, or the event, that show it",
+        "no verdict: the plug-in is wrong, the system did not start or recover, or a fault never took effect",
     ),
-    "new-system": ExitCodes("the file was written", "", "the file is there already, or the name is not valid"),
+    "new-system": ExitCodes("the plug-in was written", "", "its folder is there already, or the name is not valid"),
 }

@@ -47,7 +47,7 @@ def _injection(spec: FaultSpec, place: int, turn: int, nodes: tuple[str, ...], s
     own_seed = f"{seed}/fault/{place}/{turn}"
     draw = random.Random(own_seed)
     start_s = max(0.0, spec.at_s + turn * spec.every_s + draw.uniform(-spec.jitter_s, spec.jitter_s))
-    hit = _targets(spec, nodes, draw, (offset + turn) % len(nodes))
+    hit = targets(spec, nodes, draw, (offset + turn) % len(nodes))
     return PlannedFault(
         name=f"{spec.nemesis}-{place + 1}" + (f".{turn + 1}" if spec.times > 1 else ""),
         spec=spec,
@@ -59,7 +59,8 @@ def _injection(spec: FaultSpec, place: int, turn: int, nodes: tuple[str, ...], s
     )
 
 
-def _targets(spec: FaultSpec, nodes: tuple[str, ...], draw: random.Random, turn: int) -> tuple[str, ...]:
+def targets(spec: FaultSpec, nodes: tuple[str, ...], draw: random.Random, turn: int) -> tuple[str, ...]:
+    """The nodes that a fault hits. `turn` is the index of the node for the target `next`."""
     match spec.target:
         case "random":
             return (draw.choice(nodes),)

@@ -12,6 +12,7 @@ import random
 import socket
 import struct
 from collections import deque
+from collections.abc import Callable
 from typing import Final, cast
 
 HOST: Final = "127.0.0.1"
@@ -287,3 +288,18 @@ class Proxy:
         if self._server is not None:
             self._server.close()
         self._there.drop_connections()
+
+
+class Routed(asyncio.Protocol):
+    """A connection to a proxy that all sources share. `route` chooses its wires, there and back, once it is made."""
+
+    def __init__(
+        self, route: Callable[[asyncio.BaseTransport], tuple[LoopbackWire, LoopbackWire]], target: tuple[str, int]
+    ) -> None:
+        self._route = route
+        self._target = target
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        end = _Proxied(*self._route(transport), self._target).accepted()
+        transport.set_protocol(end)
+        end.connection_made(transport)

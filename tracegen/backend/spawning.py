@@ -7,7 +7,7 @@ import random
 import signal
 import socket
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import IO, Final
 
@@ -20,8 +20,15 @@ _PR_SET_PDEATHSIG: Final = 1
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 
 
-async def spawn(command: Sequence[str], log: IO[bytes]) -> asyncio.subprocess.Process:
-    """Start a process that ends with the harness.
+async def spawn(
+    command: Sequence[str],
+    log: IO[bytes],
+    *,
+    variables: Mapping[str, str] | None = None,
+    cwd: Path | None = None,
+    owner: tuple[int, int] | None = None,
+) -> asyncio.subprocess.Process:
+    """Start a process that ends with the harness, with additional environment variables, as this user and group.
 
     It runs in its own session, so that Ctrl-C reaches only the harness, which then stops its nodes.
     """
@@ -32,7 +39,11 @@ async def spawn(command: Sequence[str], log: IO[bytes]) -> asyncio.subprocess.Pr
             stdin=asyncio.subprocess.DEVNULL,
             stdout=log,
             stderr=log,
-            env=environment,
+            env={**environment, **(variables or {})},
+            cwd=cwd,
+            user=owner[0] if owner else None,
+            group=owner[1] if owner else None,
+            extra_groups=() if owner else None,
             start_new_session=True,
             preexec_fn=die_with_parent,
         )

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any, Final, Protocol
 
 from tracegen.disk.platter import Platter
+from tracegen.disk.throttle import Throttle, throttle_of
 
 _DETACH: Final = 2
 _FILE_FIELDS: Final = ("st_mode", "st_nlink", "st_uid", "st_gid", "st_size", "st_blocks", "st_blksize", "st_ino")
@@ -54,8 +55,9 @@ class Passthrough(mfusepy.Operations):  # type: ignore[misc]  # has no types
 
     use_ns = True
 
-    def __init__(self, platter: Below) -> None:
+    def __init__(self, platter: Below, throttle: Throttle | None = None) -> None:
         self._platter = platter
+        self._throttle = throttle or Throttle()
 
     def _at(self, path: str) -> Path:
         return self._platter.root / path.lstrip("/")
@@ -102,6 +104,7 @@ class Passthrough(mfusepy.Operations):  # type: ignore[misc]  # has no types
         return os.pread(fh, size, offset)
 
     def write(self, path: str, data: bytes, offset: int, fh: int) -> int:
+        self._throttle.before_write(len(data))
         return self._platter.write(fh, data, offset)
 
     def truncate(self, path: str, length: int, fh: int | None = None) -> int:
@@ -114,6 +117,7 @@ class Passthrough(mfusepy.Operations):  # type: ignore[misc]  # has no types
         return 0
 
     def fsync(self, path: str, datasync: int, fh: int) -> int:
+        self._throttle.wait()
         self._platter.sync(fh, self._at(path))
         return 0
 
@@ -170,7 +174,7 @@ def main() -> None:
     platter = Platter(directory, directory.with_name(directory.name + ".aside"))
     threading.Thread(target=_obey, args=(platter, mountpoint), daemon=True).start()
     threading.Thread(target=_write_back, args=(platter, float(write_back_s)), daemon=True).start()
-    serve(Passthrough(platter), mountpoint)
+    serve(Passthrough(platter, throttle_of(directory)), mountpoint)
 
 
 def serve(operations: Passthrough, mountpoint: Path) -> None:

@@ -121,6 +121,14 @@ async def inject(
     nemesis = NEMESES[fault.spec.nemesis]()
     notify(f"{fault.spec.nemesis} {', '.join(hit)}")
     start_us = recorder.clock.now_us()
+    seen, error_text = await carry_out(nemesis, scene)
+    problem = None if error_text is None else f"{fault.name} could not be healed: {error_text}"
+    seen = Seen(seen.bit, seen.text + note)
+    return _injection(fault, hit, broken_links, start_us, recorder.clock.now_us(), seen), problem
+
+
+async def carry_out(nemesis: Nemesis, scene: Scene) -> tuple[Seen, str | None]:
+    """Strike, hold and heal. Returns what the probe saw, and the error if healing failed."""
     problem: str | None = None
     try:
         await nemesis.strike(scene)
@@ -131,9 +139,8 @@ async def inject(
         try:
             await nemesis.heal(scene)
         except HarnessError as error:
-            problem = f"{fault.name} could not be healed: {error}"
-    seen = Seen(seen.bit, seen.text + note)
-    return _injection(fault, hit, broken_links, start_us, recorder.clock.now_us(), seen), problem
+            problem = str(error)
+    return seen, problem
 
 
 async def _await_write(node: str, recorder: Recorder, seed: str) -> str:

@@ -22,22 +22,27 @@ class FillableDisk(Protocol):
         ...
 
 
-class Disk(FillableDisk, Protocol):
-    """A node's disk, which the harness controls. `refusals` and `slowed` count the effects on the node so far."""
+class SlowableDisk(Protocol):
+    """A node's disk that can be slowed down."""
 
-    is_failing: bool
     delays_only_syncs: bool
     delay_s: float
     jitter_s: float
 
     @property
-    def refusals(self) -> int:
-        """Calls that failed because the disk was full or failing."""
-        ...
-
-    @property
     def slowed(self) -> int:
         """Operations that took longer because the disk was slow."""
+        ...
+
+
+class Disk(FillableDisk, SlowableDisk, Protocol):
+    """A node's disk, which the harness controls. `refusals` and `slowed` count the effects on the node so far."""
+
+    is_failing: bool
+
+    @property
+    def refusals(self) -> int:
+        """Calls that failed because the disk was full or failing."""
         ...
 
     def rot(self) -> str | None:
@@ -71,6 +76,12 @@ class WithFillableDisks(Cluster, Protocol):
     """A cluster whose disks can be filled up."""
 
     def disk(self, node: str) -> FillableDisk: ...
+
+
+class WithSlowDisks(Cluster, Protocol):
+    """A cluster whose disks can be slowed down."""
+
+    def disk(self, node: str) -> SlowableDisk: ...
 
 
 class WithClocks(Cluster, Protocol):
@@ -149,6 +160,11 @@ def simulated(scene: Scene) -> SimulatedCluster:
 def with_fillable_disks(scene: Scene) -> WithFillableDisks:
     """The scene's cluster, if its disks can be filled up. Raises HarnessError otherwise."""
     return cast(WithFillableDisks, _able(scene, "disk"))
+
+
+def with_slow_disks(scene: Scene) -> WithSlowDisks:
+    """The scene's cluster, if its disks can be slowed down. Raises HarnessError otherwise."""
+    return cast(WithSlowDisks, _able(scene, "disk"))
 
 
 def with_clocks(scene: Scene) -> WithClocks:

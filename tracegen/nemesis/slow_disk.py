@@ -1,7 +1,7 @@
 """A slow disk: each operation on it takes longer, one after the other; or only syncs do."""
 
 from tracegen.nemesis.face import Scene, Seen
-from tracegen.nemesis.powers import simulated
+from tracegen.nemesis.powers import with_slow_disks
 
 
 class SlowDisk:
@@ -9,12 +9,12 @@ class SlowDisk:
 
     async def strike(self, scene: Scene) -> None:
         for node in scene.nodes:
-            disk = simulated(scene).disk(node)
+            disk = with_slow_disks(scene).disk(node)
             disk.delays_only_syncs = scene.spec.slows == "syncs"
             disk.delay_s, disk.jitter_s = scene.spec.delay_ms / 1000, scene.spec.delay_jitter_ms / 1000
 
     async def hold(self, scene: Scene) -> Seen:
-        disks = {node: simulated(scene).disk(node) for node in scene.nodes}
+        disks = {node: with_slow_disks(scene).disk(node) for node in scene.nodes}
         before = {node: disk.slowed for node, disk in disks.items()}
         await scene.wait_out()
         slowed = {node: disk.slowed - before[node] for node, disk in disks.items()}
@@ -22,5 +22,5 @@ class SlowDisk:
 
     async def heal(self, scene: Scene) -> None:
         for node in scene.nodes:
-            disk = simulated(scene).disk(node)
+            disk = with_slow_disks(scene).disk(node)
             disk.delay_s = disk.jitter_s = 0.0

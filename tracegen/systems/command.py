@@ -1,97 +1,123 @@
-"""`tracegen system` tests a system from elsewhere; `tracegen new-system` writes a file to start from."""
+"""`tracegen system` tests a plug-in; `tracegen new-system` writes one to start from."""
 
-import importlib.util
-import inspect
 import re
+import shutil
 from pathlib import Path
-from typing import Annotated, Final
+from textwrap import shorten
+from typing import Annotated, Final, NoReturn
 
 import typer
 
+from checker.consistency import as_text
 from checker.terminal import echo, echo_json
 from tracegen.errors import HarnessError
-from tracegen.systems import face, toy
-from tracegen.systems.run import Outcome, try_system
+from tracegen.places import RunPlaces, new_run
+from tracegen.progress import Progress
+from tracegen.systems.faults import KINDS
+from tracegen.systems.loading import load
+from tracegen.systems.run import Settings, SystemVerdict, on_timeline, run_system
 
-SHIPPED: Final = ("toy", "etcd", "redis-sentinel")
 RUNS: Final = Path("runs/systems")
+TOY: Final = Path(__file__).with_name("toy")
+EVIDENCE_CHARACTERS: Final = 100
 
 
 def system_command(
-    system: Annotated[str, typer.Argument(help=f"A Python file that has a System, or one of {', '.join(SHIPPED)}.")],
-    seconds: Annotated[float, typer.Option(min=3, help="For how long it is loaded and broken.")] = 20.0,
-    seed: Annotated[int, typer.Option(min=0, help="Decides what clients do, and what breaks when.")] = 1,
-    runs: Annotated[Path, typer.Option(help="Where the run has its files: logs, and history.ndjson.")] = RUNS,
-    as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object and nothing else.")] = False,
+    system: Annotated[str, typer.Argument(help="A plug-in: its .py or .toml file, its folder, or its name.")],
+    workload: Annotated[str | None, typer.Option(help="One of its workloads.", show_default="its first")] = None,
+    model: Annotated[str | None, typer.Option(help="Judge by this model.", show_default="the workload's")] = None,
+    faults: Annotated[
+        str | None,
+        typer.Option(help=f"With commas: {', '.join(KINDS)}, its own; or none.", show_default="those it declares"),
+    ] = None,
+    options: Annotated[
+        list[str] | None, typer.Option("--set", metavar="NAME=VALUE", help="An option of the plug-in; repeatable.")
+    ] = None,
+    seconds: Annotated[
+        float, typer.Option(min=0, help="How long the load lasts; longer if a fault has not had its turn.")
+    ] = Settings.seconds,
+    fault_seconds: Annotated[
+        float, typer.Option(min=0.1, help="How long a fault lasts. Exceed the system's election time-out.")
+    ] = Settings.fault_s,
+    clients: Annotated[
+        int | None, typer.Option(min=1, max=500, help="Concurrent clients.", show_default="two a node")
+    ] = None,
+    rate: Annotated[float, typer.Option(min=1, help="Operations a second, at most.")] = Settings.rate_per_s,
+    seed: Annotated[int, typer.Option(min=0, help="Decides the choices of clients and faults.")] = Settings.seed,
+    deadline: Annotated[float, typer.Option(min=1, help="Seconds for judging the history.")] = Settings.deadline_s,
+    runs: Annotated[Path, typer.Option(help="Where the run's directory is created.")] = RUNS,
+    keep: Annotated[bool, typer.Option("--keep", help="Keep the nodes' data directories.")] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="Print the verdict as JSON and nothing else.")] = False,
 ) -> None:
-    """Start a system, kill and pause its nodes while clients write and read, and judge the answers that they got.
+    """Start any system, break it while clients use it, and judge the answers that they got.
 
-    Each key must look like one register to all clients: linearizable. No spec and no traces are needed.
+    The run's directory gets history.ndjson, verdict.json, junit.xml, report.html and the nodes' logs.
 
     \b
-    Example: tracegen system redis-sentinel
-             tracegen new-system mine && tracegen system mine.py --seconds 60
+    Example: tracegen system toy --set reads=cached
+             tracegen system etcd --workload watch --faults kill,partition
     """
+    kinds = None if faults is None else [kind for kind in faults.replace(",", " ").split() if kind != "none"]
+    settings = Settings(
+        workload=workload, model=model, faults=kinds, seconds=seconds, fault_s=fault_seconds,
+        clients=clients, rate_per_s=rate, seed=seed, deadline_s=deadline, keep=keep,
+    )  # fmt: skip
     try:
-        made = load(system)
-        root = (runs / f"{made.__name__.lower()}-{seed}").resolve()
-        if root.exists():
-            raise HarnessError(f"{root} is there already; delete it, or use another --seed or --runs")
-        root.mkdir(parents=True)
-        outcome = try_system(made, seconds, seed, root)
-    except HarnessError as error:
-        echo(f"tracegen: {error}", err=True)
-        raise typer.Exit(2) from None
+        loaded = load(system, parse_options(options or []))
+        with Progress(loaded.name) as progress:
+            verdict = run_system(loaded, settings, new_run(runs, f"{loaded.name}-{seed}"), progress.notify)
+    except (HarnessError, OSError) as error:
+        _fail(str(error))
     if as_json:
-        echo_json(outcome)
+        echo_json(verdict)
     else:
-        echo("\n".join(_lines(outcome, root)))
-    raise typer.Exit(int(bool(outcome.broken)))
+        echo(_summary(verdict))
+    raise typer.Exit(verdict.exit_code)
 
 
 def new_system_command(
-    name: Annotated[str, typer.Argument(help="What the system is called: letters, digits and hyphens.")],
+    name: Annotated[str, typer.Argument(help="The name of the system and its folder: letters, digits, hyphens.")],
+    toml: Annotated[bool, typer.Option("--toml", help="TOML alone, for a client by HTTP or command line.")] = False,
 ) -> None:
-    """Write a Python file that starts a toy system, to be changed until it starts yours.
+    """Write a commented plug-in that runs at once on a toy server, to be changed until it starts your system.
 
     \b
-    Example: tracegen new-system mine && tracegen system mine.py
+    Example: tracegen new-system mine && tracegen system mine
     """
-    file = Path(f"{name.replace('-', '_')}.py")
-    if not re.fullmatch(r"[A-Za-z][A-Za-z0-9-]*", name) or file.exists():
-        wrong = f"{file} is there already" if file.exists() else f"{name!r} is no name; use letters, digits and hyphens"
-        echo(f"tracegen: {wrong}", err=True)
-        raise typer.Exit(2)
-    class_name = "".join(part.capitalize() for part in name.split("-"))
-    file.write_text(re.sub(r"\bToy\b", class_name, inspect.getsource(toy)))
-    echo(f"{file} runs as it is: tracegen system {file}")
-
-
-def load(system: str) -> type[face.System]:
-    """The System in a file, or one of the shipped ones by name. Raises HarnessError."""
-    path = Path(__file__).with_name(f"{system.replace('-', '_')}.py") if system in SHIPPED else Path(system)
-    if not path.is_file():
-        raise HarnessError(f"{system!r} is no file, and none of {', '.join(SHIPPED)}")
-    spec = importlib.util.spec_from_file_location(f"system_{path.stem}", path)
-    assert spec is not None and spec.loader is not None
-    module = importlib.util.module_from_spec(spec)
+    if not re.fullmatch(r"[A-Za-z][A-Za-z0-9_-]*", name):
+        _fail(f"{name!r} is not a valid name; use a letter, and then letters, digits and hyphens")
+    file = Path(name, "system.toml" if toml else "system.py")
+    text = (TOY / file.name).read_text(encoding="utf-8").replace("tracegen system toy", f"tracegen system {name}")
     try:
-        spec.loader.exec_module(module)
-    except Exception as error:
-        raise HarnessError(f"{path} cannot be loaded: {type(error).__name__}: {error}") from error
-    found = [
-        each
-        for each in vars(module).values()
-        if isinstance(each, type) and issubclass(each, face.System) and each is not face.System
-    ]
-    if len(found) != 1:
-        raise HarnessError(f"{path} has {len(found)} classes that are a System; it must have one")
-    return found[0]
+        file.parent.mkdir()
+        file.write_text(text.replace("Toy", re.sub("[-_]", "", name.title())), encoding="utf-8")
+        shutil.copy(TOY / "server.py", file.parent)
+    except OSError as error:
+        _fail(f"cannot create {name}: {error.strerror}; choose another name")
+    echo(f"Wrote {file}, and a toy server beside it. It runs as it is: tracegen system {name}")
 
 
-def _lines(outcome: Outcome, root: Path) -> list[str]:
-    lines = [f"{fault.at_s:8.3f} s  {fault.what}" for fault in outcome.faults]
-    lines.append(f"\n{outcome.operations:,} operations, {outcome.unanswered} writes unanswered; {root}")
-    for key, shown in outcome.broken.items():
-        lines += [f"\n{key} is no register: no order explains", *(f"  {line}" for line in shown)]
-    return [*lines, "" if outcome.broken else "every key is one register to all clients"]
+def parse_options(assignments: list[str]) -> dict[str, str]:
+    """The values of `--set`, by name. Raises HarnessError."""
+    for each in assignments:
+        if "=" not in each:
+            raise HarnessError(f"--set is {each!r}; use NAME=VALUE")
+    return dict(each.split("=", 1) for each in assignments)
+
+
+def _summary(verdict: SystemVerdict) -> str:
+    lines = [
+        f"{each.start_s:6.1f} s  {each.kind} {'+'.join(each.nodes)}{'' if each.took_effect else ' (no effect)'}: "
+        + shorten(each.evidence, EVIDENCE_CHARACTERS, placeholder=" …")
+        for each in verdict.faults
+    ] or ["no faults were injected"]
+    lines += [f"note: {crash.splitlines()[0]}; see its log" for crash in verdict.crashes]
+    if verdict.traces is not None:
+        lines.append(f"traces: {verdict.traces}, {verdict.events:,} events")
+    report = RunPlaces(Path(verdict.run)).html
+    return "\n".join([*lines, "", as_text(verdict, on_timeline(verdict.faults)), f"report: {report}"])
+
+
+def _fail(message: str) -> NoReturn:
+    echo(f"tracegen: {message}", err=True)
+    raise typer.Exit(2)

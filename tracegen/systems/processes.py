@@ -1,60 +1,118 @@
-"""Starts, kills and pauses the processes of a system under test."""
+"""Runs a node as a tree of processes on this machine. Linux only: the tree and its state are read from /proc."""
 
+import asyncio
 import os
 import signal
-import subprocess
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
+from typing import Final, NamedTuple, Protocol
 
-from tracegen.backend.spawning import die_with_parent
+from tracegen.backend.face import NodeState
+from tracegen.backend.sockets import has_socket
+from tracegen.backend.spawning import spawn
 from tracegen.errors import HarnessError
-from tracegen.systems.face import System
+from tracegen.systems.plugin import Node
+
+GRACE_S: Final = 15.0
+POLL_S: Final = 0.01
 
 
-class Processes:
-    """One process per node. Its output goes to a log file beside the node's directory."""
+class Runner(Protocol):
+    """Runs one node, as processes or as a container."""
 
-    def __init__(self, system: System, logs: Path) -> None:
-        self._system = system
-        self._logs = logs
-        self._running: dict[str, subprocess.Popen[bytes]] = {}
+    async def start(self, command: Sequence[str], environment: Mapping[str, str]) -> None: ...
 
-    def start(self, node: str) -> None:
-        """Raises HarnessError if the command cannot be run."""
-        command = [str(part) for part in self._system.command(node)]
-        with (self._logs / f"{node}.log").open("ab") as log:
-            try:
-                self._running[node] = subprocess.Popen(
-                    command,
-                    stdin=subprocess.DEVNULL,
-                    stdout=log,
-                    stderr=log,
-                    start_new_session=True,
-                    preexec_fn=die_with_parent,
-                )
-            except OSError as error:
-                raise HarnessError(f"{node} cannot be started by {command[0]!r}: {error.strerror}") from None
+    async def end(self, number: signal.Signals) -> int:
+        """Send this signal, and kill the node if that is not enough. Returns the exit code, negative for a signal."""
 
-    def kill(self, node: str) -> None:
-        """SIGKILL, which also ends a paused process."""
-        self._signal(node, signal.SIGKILL)
-        self._running.pop(node).wait()
+    def pause(self) -> None: ...
 
-    def pause(self, node: str) -> None:
-        self._signal(node, signal.SIGSTOP)
+    def resume(self) -> None: ...
 
-    def resume(self, node: str) -> None:
-        self._signal(node, signal.SIGCONT)
+    def state(self) -> NodeState: ...
 
-    def _signal(self, node: str, number: signal.Signals) -> None:
-        """Signal a node's whole session: its command may be a script that starts the server."""
-        with suppress(ProcessLookupError):
-            os.killpg(self._running[node].pid, number)
 
-    def ended(self) -> list[str]:
-        """The nodes that have ended by themselves."""
-        return [node for node, process in self._running.items() if process.poll() is not None]
+class ProcessTree:
+    """See `Runner`. Signals reach all descendants: a command may be a script, and workers may start own sessions."""
 
-    def end(self) -> None:
-        for node in tuple(self._running):
-            self.kill(node)
+    def __init__(self, node: Node, owner: tuple[int, int] | None) -> None:
+        self._node = node
+        self._owner = owner
+        self._root: asyncio.subprocess.Process | None = None
+        self._is_ended = True
+
+    async def start(self, command: Sequence[str], environment: Mapping[str, str]) -> None:
+        if not command:
+            raise HarnessError(f"{self._node.name} cannot be started: give a `command`, an `image`, or `running_at`")
+        with self._node.log.open("ab") as log:
+            self._root = await spawn(command, log, variables=environment, cwd=self._node.home, owner=self._owner)
+        self._is_ended = False
+
+    async def end(self, number: signal.Signals) -> int:
+        assert self._root is not None
+        if number != signal.SIGKILL:
+            with suppress(ProcessLookupError, TimeoutError):
+                os.killpg(self._root.pid, number)
+                await asyncio.wait_for(self._root.wait(), GRACE_S)
+        self.pause()  # so that no process forks, or reacts to the death of another
+        killed = self._signal(signal.SIGKILL)
+        try:
+            async with asyncio.timeout(GRACE_S):
+                while any(map(_status, killed)):  # noqa: ASYNC110  # only children can be awaited
+                    await asyncio.sleep(POLL_S)
+                self._is_ended = True
+                return await self._root.wait()
+        except TimeoutError:
+            raise HarnessError(f"{self._node.name} still runs {GRACE_S:g} s after SIGKILL") from None
+
+    def pause(self) -> None:
+        self._signal(signal.SIGSTOP)
+
+    def resume(self) -> None:
+        self._signal(signal.SIGCONT)
+
+    def state(self) -> NodeState:
+        if self._root is None or self._root.returncode is not None or (status := _status(self._root.pid)) is None:
+            return "gone"
+        return "paused" if status.is_stopped else "running"
+
+    def has_socket(self, inode: int, *, descendants: bool) -> bool:
+        """Does the first process have this socket open? With `descendants`, which takes longer: does any?"""
+        if self._root is None or self._is_ended:
+            return False
+        return any(has_socket(pid, inode) for pid in (self._members() if descendants else (self._root.pid,)))
+
+    def _signal(self, number: signal.Signals) -> set[int]:
+        members = self._members()
+        for pid in sorted(members):
+            with suppress(ProcessLookupError):
+                os.kill(pid, number)
+        return members
+
+    def _members(self) -> set[int]:
+        """The processes of the node's session, and their descendants."""
+        if self._root is None or self._is_ended:
+            return set()
+        pids = [int(entry.name) for entry in Path("/proc").iterdir() if entry.name.isdigit()]
+        alive = {pid: status for pid in pids if (status := _status(pid))}
+        members = {pid for pid, status in alive.items() if status.session == self._root.pid}
+        while children := {pid for pid, status in alive.items() if status.parent in members} - members:
+            members |= children
+        return members
+
+
+class _Status(NamedTuple):
+    is_stopped: bool
+    parent: int
+    session: int
+
+
+def _status(pid: int) -> _Status | None:
+    """None for a process that has ended. See proc(5)."""
+    try:
+        with open(f"/proc/{pid}/stat", "rb", buffering=0) as file:
+            letter, parent, _, session = file.read().rpartition(b")")[2].split()[:4]
+    except (OSError, ValueError):
+        return None
+    return None if letter in b"ZX" else _Status(letter in b"Tt", int(parent), int(session))

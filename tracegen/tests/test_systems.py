@@ -1,129 +1,157 @@
-"""Tests of other systems: correct ones are accepted, and those that lose writes are refused with the reason."""
+"""Plug-ins from the command line: correct systems are accepted, wrong ones refused, and mistakes explained."""
 
 import json
-import subprocess
-import time
-from collections.abc import Callable, Sequence
+import re
+import shutil
 from pathlib import Path
-from typing import TypeVar
+from typing import Any
+from xml.etree import ElementTree
 
 import pytest
 from typer.testing import CliRunner, Result
 
+from checker.consistency import read_history
 from tracegen.cli import app
-from tracegen.errors import HarnessError
-from tracegen.systems import toy
-from tracegen.systems.face import Refused, Room, System
-from tracegen.systems.processes import Processes
-from tracegen.systems.run import try_system
+from tracegen.systems.command import TOY
+from tracegen.systems.declared import Declaration
+from tracegen.systems.faults import KINDS
+from tracegen.systems.loading import load
+from tracegen.systems.workloads import WORKLOADS
 
-WAIT_S = 30.0
 ROOT = Path(__file__).parents[2]
+TOY_TOML = (TOY / "system.toml").read_text()
+IMPORTS = "from tracegen.systems.plugin import *\nfrom tracegen.systems.toy.system import *\n"
 
 
-def invoke(*asked: str | Path) -> Result:
-    return CliRunner().invoke(app, [str(each) for each in asked])
-
-
-def test_a_new_system_runs_as_it_was_written(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.fixture(autouse=True)
+def beside_the_toy_server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    assert invoke("new-system", "my-store").exit_code == 0
-    assert "class MyStore(System)" in (tmp_path / "my_store.py").read_text()
-    assert invoke("new-system", "my-store").exit_code == 2, "it is there already"
-    result = invoke("system", "my_store.py", "--seconds", "5", "--runs", tmp_path / "runs", "--json")
-    outcome = json.loads(result.stdout)
-    assert (result.exit_code, outcome["broken"]) == (0, {})
-    assert outcome["operations"] > 100 and any("is killed" in fault["what"] for fault in outcome["faults"])
-    assert len((tmp_path / "runs/mystore-1/history.ndjson").read_text().splitlines()) == outcome["operations"]
+    shutil.copy(TOY / "server.py", tmp_path)
 
 
-@pytest.mark.deep
-def test_a_system_that_forgets_when_it_is_killed_is_refused(tmp_path: Path) -> None:
-    source = Path(toy.__file__).read_text()
-    forgets = source.replace("pathlib.Path(sys.argv[2])", "pathlib.Path(__import__('tempfile').mkdtemp())")
-    assert forgets != source
-    (tmp_path / "forgets.py").write_text(forgets)
-    result = invoke("system", tmp_path / "forgets.py", "--seconds", "6", "--runs", tmp_path / "runs")
-    assert result.exit_code == 1
-    assert "is no register: no order explains" in result.stdout and " = None, from " in result.stdout
+def tracegen(*arguments: str) -> Result:
+    return CliRunner().invoke(app, arguments, catch_exceptions=False)
 
 
-T = TypeVar("T")
+def verdict_on(system: str, exit_code: int, *arguments: str) -> Any:
+    result = tracegen("system", system, "--seconds", "0", "--fault-seconds", "0.3", "--json", *arguments)
+    assert result.exit_code == exit_code, result.output
+    return json.loads(result.stdout)
 
 
-def until(look: Callable[[], T]) -> T:
-    """Wait until this is true, and return it."""
-    end_s = time.monotonic() + WAIT_S
-    while not (found := look()):
-        assert time.monotonic() < end_s
-        time.sleep(0.01)
-    return found
+@pytest.mark.parametrize("flags", [(), ("--toml",)])
+def test_a_new_system_is_accepted_as_it_was_written(flags: tuple[str, ...]) -> None:
+    assert tracegen("new-system", "my-store", *flags).exit_code == 0
+    assert tracegen("new-system", "my-store").exit_code == 2, "it is there already"
+    verdict = verdict_on("my-store", 0)
+    run = Path(verdict["run"])
+    assert {each["kind"] for each in verdict["faults"] if each["took_effect"]} == {"kill", "pause", "partition"}
+    assert json.loads((run / "verdict.json").read_text()) == verdict
+    assert len(read_history(run).operations) == sum(verdict["outcomes"].values())
+    assert "exit code -9" in (run / "report.html").read_text()
 
 
-class Wrapped(System):
-    """Its command is a script that starts the server, which is a process of its own."""
+def test_stale_reads_during_a_systems_own_fault_are_refused() -> None:
+    Path("cut.py").write_text(f"""{IMPORTS}
+from tracegen.systems.workloads import Workload
 
-    nodes = ("one",)
+def step(session):
+    key = str(session.unique())
+    if session.invoke("write", key, 1).outcome == "ok":
+        written.append(key)
+    elif written and session.invoke("read", written[-1]).outcome == "ok":
+        read.append(key)
 
-    def command(self, node: str) -> Sequence[str]:
-        return ["sh", "-c", 'sleep 600 & echo $! > "$0"; wait', str(self.room.root / "pid")]
+def cut(control):
+    control.isolate("n1")
+    control.await_writes(5)
+    read.clear()
+    control.until("reads at the other nodes", lambda: len(read) > 10)
+    return "n1 was alone"
 
+written, read = [], []
 
-def state(pid: str) -> str:
-    """The letter that the kernel gives to a process's state; "" if there is none."""
-    try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
-    except OSError:
-        return ""
-
-
-def test_a_fault_strikes_all_processes_of_a_node(tmp_path: Path) -> None:
-    processes = Processes(Wrapped(Room(tmp_path)), tmp_path)
-    processes.start("one")
-    try:
-        pid = until(lambda: (tmp_path / "pid").read_text().strip() if (tmp_path / "pid").exists() else "")
-        processes.pause("one")
-        assert until(lambda: state(pid) == "T")
-        processes.resume("one")
-        assert until(lambda: state(pid) == "S")
-    finally:
-        processes.end()
-    assert until(lambda: state(pid) in ("", "Z"))
-
-
-@pytest.mark.parametrize("answer", [Refused("read only"), OSError("no answer")])
-def test_a_system_that_acknowledges_no_write_gets_no_verdict(answer: Exception, tmp_path: Path) -> None:
-    class Caller(toy.Caller):
-        def write(self, key: str, value: str) -> None:
-            raise answer
-
-    class Mute(toy.Toy):
-        def client(self, node: str) -> Caller:
-            return Caller(f"http://127.0.0.1:{self.room.port(node)}")
-
-    with pytest.raises(HarnessError, match="no write was acknowledged, so there is no verdict"):
-        try_system(Mute, 0.5, 1, tmp_path)
+class Cut(ToySystem):
+    workloads, faults = [Workload("fresh", "register", step)], ["cut"]
+    def own_faults(self): return {{"cut": cut}}
+""")
+    verdict = verdict_on("cut.py", 1, "--set", "reads=cached")
+    assert [(each["nodes"], each["evidence"]) for each in verdict["faults"]] == [(["n1"], "n1 was alone")]
+    assert verdict["anomalies"][0]["witness"]
+    assert ElementTree.parse(Path(verdict["run"], "junit.xml")).find(".//failure") is not None
 
 
-def test_a_file_that_defines_no_system_is_reported(tmp_path: Path) -> None:
-    (tmp_path / "empty.py").write_text("")
-    (tmp_path / "broken.py").write_text("import nothing_of_that_name")
-    dies = "class Dies(System):\n    def command(self, node): return ['/no/such']\n"
-    (tmp_path / "dies.py").write_text(f"from tracegen.systems.face import System\n{dies}")
-    for name, why in (("empty.py", "0 classes"), ("broken.py", "cannot be loaded"), ("dies.py", "cannot be started")):
-        result = invoke("system", tmp_path / name, "--runs", tmp_path / "runs")
-        assert result.exit_code == 2 and why in result.stderr
+def test_a_partition_that_the_nodes_bypass_gives_no_verdict() -> None:
+    Path("direct.toml").write_text(TOY_TOML.replace("n1.advertised", "n1.listen"))
+    (reason,) = verdict_on("direct.toml", 2, "--faults", "partition", "--fault-seconds", "0.1")["reasons"]
+    assert reason.startswith("partition never took effect: no node has used these links")
 
 
-@pytest.mark.deep
-@pytest.mark.parametrize(("system", "is_right"), [("etcd", True), ("redis-sentinel", False)])
-def test_etcd_keeps_what_it_acknowledges_and_a_failover_of_redis_does_not(
-    system: str, is_right: bool, tmp_path: Path
-) -> None:
-    needs = ("redis-server", "etcd=etcd-server")
-    installed = subprocess.run([ROOT / "ci/debian-packages", *needs], capture_output=True, text=True)
-    if installed.returncode == 3:
-        pytest.skip(installed.stdout)
-    result = invoke("system", system, "--seconds", "12", "--runs", tmp_path, "--json")
-    assert result.exit_code == (0 if is_right else 1), result.output
-    assert bool(json.loads(result.stdout)["broken"]) is not is_right
+def test_a_system_that_does_not_come_back_gives_no_verdict() -> None:
+    Path("once.py").write_text(f"""{IMPORTS}
+class Once(ToySystem):
+    nodes = ["n1"]
+    def command(self, node):
+        return ["sh", "-c", "echo corrupt; exit 3"] if node.log.exists() else super().command(node)
+""")
+    reason = verdict_on("once.py", 2, "--faults", "kill")["reasons"][0]
+    assert "after kill" in reason and "exit code 3" in reason and "corrupt" in reason
+
+
+def test_a_node_that_crashes_is_reported_and_restarted() -> None:
+    script = '"sh", "-c", "echo $$ > pid; exec \\"$@\\"", "sh",'
+    Path("crash.toml").write_text(
+        TOY_TOML.replace("command = [", f"command = [{script}")
+        + """[own_faults.crash]
+        inject = { run = ["sh", "-c", "kill -USR1 $(cat {{ node.home }}/pid)"], timeout_s = 60 }
+        evidence.run = ["sh", "-c", "kill -0 $(cat {{ node.home }}/pid) || echo dead"]
+        """
+    )
+    verdict = verdict_on("crash.toml", 0, "--faults", "crash")
+    assert verdict["faults"][0]["evidence"].endswith(": dead")
+    assert "ended by itself with exit code -10" in verdict["crashes"][0]
+
+
+def test_an_installed_package_offers_systems_by_entry_points(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    Path("theirs-1.dist-info").mkdir()
+    Path("theirs-1.dist-info/entry_points.txt").write_text("[amberio.systems]\na = theirs:A\nb = theirs:B\n")
+    Path("theirs.py").write_text(f"{IMPORTS}class A(System): nodes = ('x',)\nB = 'declared.toml'")
+    Path("declared.toml").write_text("nodes = ['y']")
+    monkeypatch.syspath_prepend(tmp_path)
+    assert (load("a").nodes, load("b").nodes) == (("x",), ("y",))
+
+
+@pytest.mark.parametrize(
+    ("file", "content", "message"),
+    [
+        ("a.txt", "", "there is no system 'a.txt'"),
+        ("a.py", "", "defines 0 subclasses"),
+        ("a.py", "\nimport nothing_of_that_name", "(a.py:2)"),
+        ("a.py", f"{IMPORTS}class A(System):\n def command(self, node): node.listen['x']", "KeyError: 'x' (a.py:4)"),
+        ("a.py", f"{IMPORTS}class A(System): faults = ('kill')", "faults is 'kill'; use a list"),
+        ("a.toml", "nodes = [", "a.toml: Invalid value"),
+        ("a.toml", "comand = []", "unknown field `comand`"),
+        ("a.toml", "", "give a `command`"),
+        ("a.toml", "nodes = ['../a']", "a node is called '../a'"),
+        ("a.toml", "command = ['/no/such']", "cannot start /no/such"),
+        ("a.toml", "command = ['true']", "does not stay in the foreground"),
+        ("a.toml", "command = ['sleep', '600']\nready_s = 0.2", "is not ready after 0.2 s"),
+        ("a.toml", "command = ['{{ port }}']", "'port' is undefined; it can use node"),
+        ("a.toml", "faults = ['flood']", "there is no fault 'flood'"),
+        ("a.toml", "faults = ['partition_ring']", "needs 4 nodes"),
+        ("a.toml", "workloads = ['heap']", "there is no workload 'heap'"),
+        ("a.toml", "running_at = { a = 'http://b' }", "use HOST:PORT"),
+        ("a.toml", "[ready]\nok = 'true'", "either `http` or `run`"),
+        ("a.toml", "command = ['sleep', '600']\nready.run = ['true']", "add a table [operations."),
+    ],
+    ids=lambda value: re.sub(r"\W+", "-", value[-20:]),
+)
+def test_a_mistake_in_a_plugin_is_explained(file: str, content: str, message: str) -> None:
+    Path(file).write_text(content)
+    result = tracegen("system", file)
+    assert result.exit_code == 2 and message in result.output, result.output
+
+
+def test_the_manual_names_every_fault_workload_and_key() -> None:
+    manual = (ROOT / "docs/systems.md").read_text()
+    assert [name for name in (*KINDS, *WORKLOADS, *Declaration.__struct_fields__) if f"`{name}`" not in manual] == []

@@ -6,9 +6,10 @@ from pathlib import Path
 from typing import Final
 
 from tracegen.backend.connection import HttpConnection
-from tracegen.errors import Lost, NotSent
+from tracegen.errors import HarnessError, Lost, NotSent
 
 LIBRARY: Final = "/opt/rig/libfaketime.so"
+LOCAL_LIBRARIES: Final = ("lib*/faketime/libfaketimeMT.so.1", "l*/*/faketime/libfaketimeMT.so.1")
 THERE: Final = "/clock"
 NAME: Final = "offset"
 ANSWER_S: Final = 1.0
@@ -28,9 +29,20 @@ class NodeClock:
 
     @property
     def environment(self) -> dict[str, str]:
+        return self._environment(LIBRARY, THERE)
+
+    def local_environment(self) -> dict[str, str]:
+        """For a node that sees this machine's paths. Raises HarnessError if libfaketime is not installed."""
+        found = [file for pattern in LOCAL_LIBRARIES for file in Path("/usr").glob(pattern)]
+        if not found:
+            raise HarnessError("clock faults need libfaketime; as root: apt-get install libfaketime")
+        # The library's "monotonic fix" makes timed waits return at once, so that threads spin.
+        return {**self._environment(str(found[0]), str(self._directory)), "FAKETIME_FORCE_MONOTONIC_FIX": "0"}
+
+    def _environment(self, library: str, directory: str) -> dict[str, str]:
         return {
-            "LD_PRELOAD": LIBRARY,
-            "FAKETIME_TIMESTAMP_FILE": f"{THERE}/{NAME}",
+            "LD_PRELOAD": library,
+            "FAKETIME_TIMESTAMP_FILE": f"{directory}/{NAME}",
             "FAKETIME_NO_CACHE": "1",
             "FAKETIME_DONT_FAKE_MONOTONIC": "1",
         }

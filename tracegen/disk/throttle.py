@@ -1,0 +1,53 @@
+"""Makes a FUSE disk slow or full. The harness and the disk's process share the settings and counters in memory."""
+
+import ctypes
+import errno
+import mmap
+import os
+import random
+import time
+from pathlib import Path
+
+
+class Throttle(ctypes.Structure):
+    """A `FillableDisk` and `SlowableDisk` of `nemesis.powers`. The harness sets limits; the disk counts effects."""
+
+    _fields_ = (
+        ("delay_s", ctypes.c_double),
+        ("jitter_s", ctypes.c_double),
+        ("room_bytes", ctypes.c_int64),
+        ("slowed", ctypes.c_int64),
+        ("refusals", ctypes.c_int64),
+        ("delays_only_syncs", ctypes.c_bool),
+        ("is_limited", ctypes.c_bool),
+    )
+
+    def leave_room(self, room_bytes: int | None) -> None:
+        self.room_bytes = room_bytes or 0
+        self.is_limited = room_bytes is not None
+
+    def refused(self) -> int:
+        return int(self.refusals)
+
+    def before_write(self, size_bytes: int) -> None:
+        """Raises ENOSPC if there is no room. Overwriting needs room, too, as on a copy-on-write file system."""
+        if self.is_limited:
+            if size_bytes > self.room_bytes:
+                self.refusals += 1
+                raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+            self.room_bytes -= size_bytes
+        if not self.delays_only_syncs:
+            self.wait()
+
+    def wait(self) -> None:
+        """Sleep, if the disk is slow."""
+        if self.delay_s:
+            self.slowed += 1
+            time.sleep(self.delay_s + random.uniform(0, self.jitter_s))
+
+
+def throttle_of(platter: Path) -> Throttle:
+    """The throttle of the disk whose files are in this directory; the same one in every process."""
+    with platter.with_name(platter.name + ".throttle").open("a+b") as file:
+        file.truncate(ctypes.sizeof(Throttle))
+        return Throttle.from_buffer(mmap.mmap(file.fileno(), 0))

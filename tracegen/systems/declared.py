@@ -1,0 +1,181 @@
+"""A plug-in in TOML. Its keys are the attributes and methods of `plugin.System`, with templates for code."""
+
+import re
+import signal
+import sys
+import time
+import tomllib
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Any, Literal
+
+import msgspec
+
+from tracegen.errors import HarnessError
+from tracegen.systems.control import Control
+from tracegen.systems.plugin import Call, Client, Node, System
+from tracegen.systems.templates import Request, Variables, render
+
+
+class OwnFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """Requests about the leader, or else a random node. `evidence` is repeated until its result is true."""
+
+    inject: Request
+    evidence: Request
+    repair: Request | None = None
+
+
+class EventPattern(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A log line in which `pattern` is found becomes `event`: a template of JSON, over the pattern's named groups."""
+
+    pattern: str
+    event: str = "{{ line }}"
+
+    def __post_init__(self) -> None:
+        try:
+            re.compile(self.pattern)
+        except re.error as error:
+            raise ValueError(f"{self.pattern!r} is not a regular expression: {error}") from None
+
+
+class Attributes(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The keys that become attributes of `System` unchanged."""
+
+    nodes: tuple[str, ...] | None = None
+    helpers: tuple[str, ...] | None = None
+    ports: tuple[str, ...] | None = None
+    workloads: tuple[str, ...] | None = None
+    faults: tuple[str, ...] | None = None
+    options: dict[str, str] | None = None
+    manifest: str | None = None
+    image: str | None = None
+    fixed_ports: dict[str, int] | None = None
+    volume: str | None = None
+    running_at: dict[str, str] | None = None
+    user: str | None = None
+    starts_in_order: bool | None = None
+    ready_s: float | None = None
+
+
+class Declaration(Attributes, frozen=True):
+    """The whole file. `files` are written to a node's home before its first start."""
+
+    command: tuple[str, ...] = ()
+    stop_signal: Literal["SIGTERM", "SIGINT", "SIGQUIT", "SIGHUP"] = "SIGTERM"
+    environment: dict[str, str] = {}
+    files: dict[str, str] = {}
+    ready: Request | None = None
+    set_up: tuple[Request, ...] = ()
+    operations: dict[str, Request] = {}
+    leader: Request | None = None
+    wall_clock_s: Request | None = None
+    events: tuple[EventPattern, ...] = ()
+    own_faults: dict[str, OwnFault] = {}
+
+
+class DeclaredSystem(System):
+    """The system of a TOML file. Raises HarnessError if the file is invalid."""
+
+    def __init__(self, name: str, file: Path, options: Mapping[str, str]) -> None:
+        try:
+            self.declared = msgspec.convert(tomllib.loads(file.read_text(encoding="utf-8")), Declaration)
+        except (OSError, ValueError, msgspec.ValidationError) as error:
+            raise HarnessError(f"{file}: {error}; docs/systems.md lists the keys") from None
+        for key in Attributes.__struct_fields__:
+            if (value := getattr(self.declared, key)) is not None:
+                setattr(self, key, value)
+        super().__init__(name, file.parent, options)
+        self.stop_signal = signal.Signals[self.declared.stop_signal]
+        self.image = render(self.image or "", {"options": self.options}) or None
+        self.running_at = {node: render(at, {"options": self.options}) for node, at in self.running_at.items()}
+
+    def prepare(self, node: Node) -> None:
+        for name, content in self.declared.files.items():
+            if not (node.home / name).exists():
+                (node.home / name).write_text(render(content, self._variables(node)), encoding="utf-8")
+
+    def command(self, node: Node) -> Sequence[str]:
+        return [render(part, self._variables(node)) for part in self.declared.command]
+
+    def environment(self, node: Node) -> Mapping[str, str]:
+        return {name: render(value, self._variables(node)) for name, value in self.declared.environment.items()}
+
+    def is_ready(self, node: Node) -> bool:
+        if self.declared.ready is None:
+            return super().is_ready(node)
+        self.send(self.declared.ready, node)
+        return True
+
+    def set_up(self) -> None:
+        for request in self.declared.set_up:
+            self.send(request, self._serving()[0])
+
+    def client(self, node: Node) -> Client:
+        return _DeclaredClient(self, node)
+
+    def leader(self) -> str | None:
+        for node in self._serving():
+            with suppress(Exception):  # a node that does not answer is not the leader
+                if self.declared.leader is not None and self.send(self.declared.leader, node):
+                    return node.name
+        return None
+
+    def wall_clock_s(self, node: Node) -> float | None:
+        request = self.declared.wall_clock_s
+        return None if request is None else float(self.send(request, node))
+
+    def event(self, node: Node, line: str) -> Mapping[str, object] | None:
+        for each in self.declared.events:
+            if found := re.search(each.pattern, line):
+                text = render(each.event, {**self._variables(node), "line": line, **found.groupdict()})
+                try:
+                    return msgspec.json.decode(text, type=dict[str, object])
+                except msgspec.DecodeError as error:
+                    raise HarnessError(f"{node.log}: the event {text!r} is not a JSON object: {error}") from None
+        return None
+
+    def own_faults(self) -> Mapping[str, Callable[[Control], str]]:
+        return {name: partial(self._inject, fault) for name, fault in self.declared.own_faults.items()}
+
+    def send(self, request: Request, node: Node, **more: object) -> Any:
+        """See `Request.send`. `more` are further variables for its templates."""
+        return request.send(node.address, {**self._variables(node), **more})
+
+    def _inject(self, fault: OwnFault, control: Control) -> str:
+        node = self.cluster[self.leader() or control.draw.choice(self._serving()).name]
+        control.hit.add(node.name)
+        try:
+            self.send(fault.inject, node)
+            evidence = control.until("the evidence", lambda: self.send(fault.evidence, node))
+            time.sleep(control.for_s)
+        finally:
+            if fault.repair is not None:
+                self.send(fault.repair, node)
+        return f"{node.name}: {evidence}"
+
+    def _serving(self) -> list[Node]:
+        return [node for name, node in self.cluster.items() if name not in self.helpers]
+
+    def _variables(self, node: Node) -> Variables:
+        return {
+            "node": node,
+            "nodes": self._serving(),
+            "cluster": self.cluster,
+            "options": self.options,
+            "folder": self.folder,
+            "python": sys.executable,
+        }
+
+
+class _DeclaredClient(Client):
+    def __init__(self, system: DeclaredSystem, node: Node) -> None:
+        self._system = system
+        self._node = node
+
+    def invoke(self, call: Call) -> Any:
+        request = self._system.declared.operations.get(call.function)
+        if request is None:
+            raise HarnessError(f"the workload needs {call.function!r}; add a table [operations.{call.function}]")
+        return self._system.send(request, self._node, key=call.key, argument=call.argument)

@@ -1,0 +1,125 @@
+"""The requests of a TOML plug-in: Jinja templates of an HTTP request or a command, and expressions over the answer."""
+
+import base64
+import http.client
+import json
+import subprocess
+from collections.abc import Callable, Mapping
+from contextlib import closing, suppress
+from email.utils import parsedate_to_datetime
+from functools import cache
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+import jinja2
+import msgspec
+
+from tracegen.errors import HarnessError
+from tracegen.systems.plugin import Address, Refused
+
+SHOWN_CHARACTERS: Final = 200
+Variables = Mapping[str, object]
+
+_JINJA: Final = jinja2.Environment(undefined=jinja2.StrictUndefined, keep_trailing_newline=True)
+_JINJA.filters.update(
+    b64encode=lambda value: base64.b64encode(str(value).encode()).decode(),
+    b64decode=lambda text: base64.b64decode(text).decode(),
+    fromjson=json.loads,
+    http_date=lambda text: parsedate_to_datetime(text).timestamp(),
+    int=int,  # Jinja's own turns an error message into 0, which would look like a wrong answer
+)
+
+
+class UnexpectedAnswer(Exception):
+    """An answer is neither `ok` nor `refused`, or has no `result`: the outcome is unknown."""
+
+
+class Request(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """Either `http`, as "METHOD /path" or "METHOD URL", or `run`, a command. `body` is also a command's input.
+
+    `ok`, `refused` and `result` are expressions over `status` (or the exit code), `text`, `json`, `headers`, `stderr`.
+    """
+
+    http: str = ""
+    run: tuple[str, ...] = ()
+    headers: dict[str, str] = {}
+    body: str = ""
+    ok: str = ""
+    refused: str = "false"
+    result: str = "json if json is defined else text or none"
+    timeout_s: float = 2.0
+
+    def __post_init__(self) -> None:
+        if bool(self.http) == bool(self.run):
+            raise ValueError("give either `http` or `run`")
+        if self.http and not self.http.partition(" ")[0].isalpha():
+            raise ValueError(f'`http` is {self.http!r}; use a method and a path, such as "GET /health"')
+        for source in (self.ok, self.refused, self.result):
+            try:
+                _expression(source or "none")
+            except jinja2.TemplateSyntaxError as error:
+                raise ValueError(f"{source!r} is not a Jinja expression: {error}") from None
+
+    def send(self, address: Address, variables: Variables) -> Any:
+        """Returns the result. Raises Refused, HarnessError for a bad template, and anything else if it is unknown."""
+        answer = self._request(address, variables) if self.http else self._command(variables)
+        with suppress(ValueError):
+            answer["json"] = json.loads(answer["text"])
+        shown = f"status {answer['status']}: {(answer['text'] or answer['stderr'])[:SHOWN_CHARACTERS]}"
+        known = {**variables, **answer}
+        if _evaluate(self.refused, known, shown):
+            raise Refused(shown)
+        if not _evaluate(self.ok or ("200 <= status < 300" if self.http else "status == 0"), known, shown):
+            raise UnexpectedAnswer(shown)
+        return _evaluate(self.result, known, shown)
+
+    def _request(self, address: Address, variables: Variables) -> dict[str, Any]:
+        method, _, target = render(self.http, variables).partition(" ")
+        headers = {name: render(value, variables) for name, value in self.headers.items()}
+        url, body = urlsplit(target), render(self.body, variables).encode()
+        kind = http.client.HTTPSConnection if url.scheme == "https" else http.client.HTTPConnection
+        with closing(kind(url.netloc or str(address), timeout=self.timeout_s)) as connection:
+            try:
+                connection.connect()
+            except OSError as error:
+                raise Refused(f"no connection: {error}") from None
+            connection.request(method, url._replace(scheme="", netloc="").geturl(), body or None, headers)
+            answer = connection.getresponse()
+            text = answer.read().decode(errors="replace").strip()
+        received = {name.lower(): value for name, value in answer.getheaders()}
+        return {"status": answer.status, "text": text, "headers": received, "stderr": ""}
+
+    def _command(self, variables: Variables) -> dict[str, Any]:
+        command, body = [render(part, variables) for part in self.run], render(self.body, variables)
+        try:
+            ended = subprocess.run(command, input=body, capture_output=True, errors="replace", timeout=self.timeout_s)
+        except (FileNotFoundError, PermissionError) as error:
+            raise HarnessError(f"cannot run {command[0]!r}: {error.strerror}") from None
+        return {"status": ended.returncode, "text": ended.stdout.strip(), "headers": {}, "stderr": ended.stderr.strip()}
+
+
+def render(source: str, variables: Variables) -> str:
+    """Fill in a template. Raises HarnessError if it is invalid, or uses an unknown variable."""
+    try:
+        return _template(source).render(variables)
+    except jinja2.TemplateError as error:
+        raise HarnessError(f"the template {source!r} is wrong: {error}; it can use {', '.join(variables)}") from None
+
+
+def _evaluate(source: str, variables: Variables, answer: str) -> Any:
+    try:
+        value = _expression(source)(**variables)
+        bool(value)  # raises if it is undefined
+    except (jinja2.TemplateError, ValueError, TypeError) as error:
+        raise UnexpectedAnswer(f"{source!r} fails ({error}) on {answer}") from None
+    return value
+
+
+@cache
+def _template(source: str) -> jinja2.Template:
+    return _JINJA.from_string(source)
+
+
+@cache
+def _expression(source: str) -> Callable[..., Any]:
+    return _JINJA.compile_expression(source, undefined_to_none=False)

@@ -1,0 +1,1 @@
+"""The toy system, whose files `tracegen new-system` copies."""

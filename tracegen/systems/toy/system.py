@@ -1,0 +1,63 @@
+"""A plug-in for the toy store in server.py. Change `command` and `invoke` until they fit your system.
+
+    tracegen system toy                       # accepted
+    tracegen system toy --set reads=cached    # refused: the toy then serves stale reads
+
+docs/systems.md has the rest: containers, configuration files, traces, and faults and workloads of your own.
+"""
+
+import sys
+from contextlib import closing
+from http.client import HTTPConnection
+
+from tracegen.systems.plugin import Address, Call, Client, Node, Refused, System
+
+
+class ToySystem(System):
+    """How the nodes start, and what they promise."""
+
+    nodes = ("n1", "n2", "n3")
+    # Each node gets a free port for each name. Many systems have two: ("client", "peer").
+    ports = ("client",)
+    # What `invoke` can do. Others are cas-register, counter, set, queue, lock, append, bank and watch.
+    workloads = ("register",)
+    # What the system claims to bear. `tracegen system --help` lists all faults.
+    faults = ("kill", "pause", "partition")
+    # Defaults for --set NAME=VALUE.
+    options = {"reads": "forwarded"}
+
+    def command(self, node: Node) -> list[object]:
+        """Runs a node in the foreground, the first time and after each kill."""
+        # A node listens at `listen`, but must reach the others at `advertised`: that is where the network breaks.
+        primary = "self" if node.name == "n1" else self.cluster["n1"].advertised["client"]
+        server = self.folder / "server.py"
+        return [sys.executable, server, node.listen["client"], node.data, primary, self.options["reads"]]
+
+    def client(self, node: Node) -> Client:
+        return ToyClient(node.listen["client"])
+
+    def leader(self) -> str:
+        """Optional: every other fault hits the leader."""
+        return "n1"
+
+
+class ToyClient(Client):
+    """How an operation is carried out. Use your system's own driver, with a time-out, and with retries turned off."""
+
+    def __init__(self, address: Address) -> None:
+        self._address = address
+
+    def invoke(self, call: Call) -> int | None:
+        """Return if it is done; raise Refused if it certainly is not. Any other exception means: outcome unknown."""
+        with closing(HTTPConnection(*self._address, timeout=1)) as connection:
+            if call.function == "write":
+                connection.request("PUT", f"/{call.key}", str(call.argument))
+            else:
+                connection.request("GET", f"/{call.key}")
+            answer = connection.getresponse()
+            text = answer.read().decode()
+        if answer.status == 507:
+            raise Refused(text)
+        if answer.status not in (200, 404):
+            raise OSError(text)
+        return int(text) if text else None  # values are integers; a key that was never written reads as None
