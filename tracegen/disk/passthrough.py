@@ -62,11 +62,6 @@ class Passthrough(mfusepy.Operations):  # type: ignore[misc]  # has no types
     def _at(self, path: str) -> Path:
         return self._platter.root / path.lstrip("/")
 
-    def init_with_config(self, conn_info: Any, config: Any) -> None:
-        """Disable the kernel's caches of names and attributes: a cut changes files without its knowledge."""
-        if config is not None:
-            config.attr_timeout = config.entry_timeout = config.negative_timeout = 0.0
-
     # -- what is there
 
     def getattr(self, path: str, fh: int | None = None) -> dict[str, Any]:
@@ -179,7 +174,10 @@ def main() -> None:
 
 def serve(operations: Passthrough, mountpoint: Path) -> None:
     """Mount it, and return once it is unmounted."""
-    options = {"allow_other": True} if os.getuid() == 0 else {}
+    # The kernel must not cache names and attributes: a cut changes files without its knowledge.
+    options: dict[str, object] = {"attr_timeout": "0", "entry_timeout": "0", "negative_timeout": "0"}
+    if os.getuid() == 0:
+        options["allow_other"] = True
     mfusepy.FUSE(operations, str(mountpoint), foreground=True, nothreads=True, fsname="amberio", **options)
 
 
