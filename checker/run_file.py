@@ -17,12 +17,14 @@ class RunFile(msgspec.Struct, frozen=True):
 
     `operations` counts the clients' operations by outcome, `clients` has the number of each client's last operation,
     and `stopped` lists the nodes that ended cleanly when the run was over. `unchecked` is what its final checks
-    left out. `manifest` is the path of the manifest that judges it.
+    left out. `manifest` is the path of the manifest that judges it. With `traces_only`, it need not have the history
+    that the manifest would check.
     """
 
     id: str = ""
     scenario: str = ""
     manifest: str = ""
+    traces_only: bool = False
     seed: int | None = None
     adequate: bool = True
     inadequate: list[str] = []

@@ -150,6 +150,9 @@ def _judge_history(run_dir: Path, manifest: Manifest, traces: Traces, run: RunFi
     if manifest.history is None:
         verdict.notes.append("the manifest names no check of clients' histories, so none was made")
         return
+    if run.traces_only and not (run_dir / "history.ndjson").exists():
+        verdict.notes.append("run.json says that the run has only traces, so no history of clients was checked")
+        return
     from checker.history.models import Recorded, judge
 
     judgement = judge(manifest.history, Recorded(run_dir, manifest, traces, run))

@@ -5,7 +5,6 @@ import signal
 import sys
 import time
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Final, Literal
 
 import msgspec
@@ -55,7 +54,7 @@ class Checked:
     seconds: float
 
 
-async def verify(places: RunPlaces, manifest: Path | None = None) -> Checked:
+async def verify(places: RunPlaces) -> Checked:
     """Run the checker on a run. Raises HarnessError if it leaves no verdict at all, not even 'unchecked'."""
     start_s = time.monotonic()
     file = places.verdict
@@ -66,7 +65,6 @@ async def verify(places: RunPlaces, manifest: Path | None = None) -> Checked:
         "checker",
         "verify",
         str(places.root),
-        *(() if manifest is None else ("--manifest", str(manifest))),
         "--timeout",
         str(TLC_S),
         stdin=asyncio.subprocess.DEVNULL,

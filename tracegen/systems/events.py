@@ -22,7 +22,9 @@ async def judge_events(system: System, places: RunPlaces) -> Checked:
     view = RunPlaces(places.root / FOLDER)
     view.root.mkdir()
     view.traces.symlink_to(Path("..") / places.traces.name)
-    return await verify(view, system.folder / system.manifest)
+    described = {"id": places.root.name, "manifest": str(system.folder / system.manifest), "traces_only": True}
+    view.run.write_bytes(msgspec.json.encode(described))
+    return await verify(view)
 
 
 def extract_events(system: System, node: Node) -> None:

@@ -1,7 +1,8 @@
 """What the harness knows about Amberio from outside: its configuration, URLs, headers, slots and trace events.
 
-`process_cluster` and `docker_cluster` start it, `workload` has its clients, and `watch`, `archive`, `convergence` and
-`discarded` check what it did. Nothing here imports the server. docs/decisions.md, 9, lists what else is about Amberio.
+`system` is its plug-in. For scenarios, `process_cluster` and `docker_cluster` start it, `workload` has its clients, and
+`watch`, `archive`, `convergence` and `discarded` check what it did. Nothing here imports the server.
+docs/decisions.md, 9, lists what else is about Amberio.
 """
 
 from pathlib import Path

@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from tracegen.backend.connection import HttpConnection
-from tracegen.backend.face import Cluster
+from tracegen.backend.face import Answer, Cluster
 from tracegen.errors import HarnessError, Lost, NotSent
 from tracegen.places import last_lines
 
@@ -17,11 +17,13 @@ READY_S: Final = 30.0
 POLL_S: Final = 0.02
 
 
-async def until_ready(node: str, address: tuple[str, int], death: Callable[[], str | None], log: Path) -> None:
-    """Wait until a node reports that it is healthy, or that it only lacks a quorum.
+def says_ready(answer: Answer) -> bool:
+    """Does this answer to a health check report that the node is healthy, or that it only lacks a quorum?"""
+    return answer.status == 200 or b'"NoQuorum"' in answer.body
 
-    Raises HarnessError if that takes too long, or if the node dies.
-    """
+
+async def until_ready(node: str, address: tuple[str, int], death: Callable[[], str | None], log: Path) -> None:
+    """Wait until a node is ready. Raises HarnessError if that takes too long, or if the node dies."""
     clock = asyncio.get_running_loop().time
     end_s = clock() + READY_S
     connection = HttpConnection(*address)
@@ -36,7 +38,7 @@ async def until_ready(node: str, address: tuple[str, int], death: Callable[[], s
             except (NotSent, Lost) as error:
                 result = str(error)
             else:
-                if answer.status == 200 or b'"NoQuorum"' in answer.body:
+                if says_ready(answer):
                     return
                 result = f"{answer.status} {answer.body[:200].decode('utf-8', 'replace')}"
             await asyncio.sleep(POLL_S)
