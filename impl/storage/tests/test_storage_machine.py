@@ -9,6 +9,7 @@ import os
 import shutil
 import tempfile
 from contextlib import nullcontext, suppress
+from itertools import product
 from pathlib import Path
 from typing import Final
 
@@ -105,15 +106,13 @@ class StorageMachine(RuleBasedStateMachine):
             self.traced = max((number for number, _ in self.tracer.durable), default=0)
             self.store.prune_events(self.traced)
 
-    @rule(
-        prefix=st.sampled_from(("", "a", "a/", "b", "\U0001f600", "z")),
-        after=st.sampled_from((None, "", "a", "a/b", "zz")),
-        limit=st.integers(1, 7),
-    )
-    def scan(self, prefix: str, after: str | None, limit: int) -> None:
-        found = self.runner.run(self.store.scan(prefix, after, limit))
+    @rule(limit=st.integers(1, 7))
+    def scan(self, limit: int) -> None:
+        """Every prefix from every start: if both were drawn, a start that equals its prefix would be rare."""
         last = max((number for number, _ in self.tracer.durable), default=0)
-        assert found == msgspec.structs.replace(self.kept.scan(prefix, after, limit), as_of=((1, last),))
+        for prefix, after in product(("", "a", "a/", "b", "\U0001f600", "z"), (None, "", "a", "a/b", "b", "zz")):
+            found = self.runner.run(self.store.scan(prefix, after, limit))
+            assert found == msgspec.structs.replace(self.kept.scan(prefix, after, limit), as_of=((1, last),))
 
     @rule(slot=st.integers(0, SLOTS - 1))
     def heads_of_a_slot(self, slot: int) -> None:
