@@ -141,7 +141,10 @@ class Node:
         return await self._uploads.store(body, slot, group, inline_bytes_max)
 
     def check_room(self, path: str) -> None:
-        """Raises KeyTooLong if the path can never be archived, Overloaded while too much waits for the archive."""
+        """Raises KeyTooLong if the path can never be archived, Overloaded while too much waits for the archive.
+
+        Deletes free space, and so they are never refused.
+        """
         if self._tiering is not None:
             self._tiering.check_room(path)
 
@@ -157,6 +160,7 @@ class Node:
         versioned: bool = False,
     ) -> Written:
         """Write an object whose body is already durable in the path's slot; as a new version if `versioned`."""
+        self.check_room(path)  # not after `_bring_back`, whose own write may fill the backlog at every attempt
         change = Change(
             operation="put",
             write_id=write_id or self._random.token(),
@@ -200,6 +204,7 @@ class Node:
         self, path: str, *, condition: Condition, write_id: str | None, version: int, attributes: Attributes
     ) -> Written:
         """Replace the attributes of a version; `unchanged` if it does not exist."""
+        self.check_room(path)
         change = Change(
             operation="amend",
             write_id=write_id or self._random.token(),
@@ -301,8 +306,6 @@ class Node:
 
     async def _change(self, path: str, change: Change) -> Written:
         if self._tiering is not None:
-            if change.operation not in ("delete", "mark"):  # deletes free space, and are never refused
-                self._tiering.check_room(path)
             await self._tiering.before_change(path, change)
         began_s = self._clock.monotonic_s()
         chosen = await self._coordinator.run(path, change)

@@ -79,14 +79,18 @@ class Bodies:
 
 
 class Tiering:
-    """An archive that may hold any body, and that has too much to take already if it `lags`."""
+    """An archive that may hold any body, and that has too much to take already if it `lags`.
+
+    Otherwise, it has room for exactly one more write.
+    """
 
     def __init__(self, register: Register, lags: bool) -> None:
         self.look_for = register.head
         self._lags = lags
+        self._register, self._shipped = register, register.head_now
 
     def check_room(self, path: str) -> None:
-        if self._lags:
+        if self._lags or self._register.head_now != self._shipped:
             raise Overloaded("too much waits for the archive")
 
     def may_be_elsewhere(self, path: str) -> bool:
@@ -148,6 +152,14 @@ def test_what_others_write_meanwhile_comes_back_too_or_the_client_must_slow_down
     register.rivals = BRING_BACK_ATTEMPTS
     with pytest.raises(Overloaded, match="slow down"):
         write(node(register, Bodies(register)), operation, Condition())
+
+
+def test_a_write_that_is_refused_for_the_backlog_adds_nothing_to_it() -> None:
+    register = Register(1)
+    before = register.head_now
+    with pytest.raises(Overloaded, match="waits for the archive"):
+        write(node(register, Bodies(register), lags=True), "put", Condition())
+    assert register.head_now == before
 
 
 def test_a_delete_is_taken_however_much_waits_for_the_archive() -> None:
