@@ -127,7 +127,8 @@ class Rest:
 
     def _stalls(self, nodes: Nodes) -> Iterator[str]:
         """Background tasks go on succeeding. Those that rest for hours after a failure are not waited for."""
-        resting = [] if self._scrubs else ["parts", "scrubbing", "scrubbing rows"]
+        resting = ["chosen deletions"]  # until the next delete
+        resting += [] if self._scrubs else ["parts", "scrubbing", "scrubbing rows"]
         resting += [] if self._forgets else ["tombstones"]
         for node, inside in nodes:
             for task in inside.background:
