@@ -164,9 +164,6 @@ def mutants(
         list[str] | None,
         typer.Option(help="With --auto: a directory or file, such as impl/protocol (repeatable).", show_default="four"),
     ] = None,
-    each_s: Annotated[
-        float, typer.Option(min=1, help="With --auto: CPU seconds in which a mutant must be caught.")
-    ] = 30.0,
     lists: Annotated[bool, typer.Option("--list", help="List the mutants and what each breaks; run none.")] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object and nothing else.")] = False,
     backend: Backend = "process",
@@ -181,7 +178,8 @@ def mutants(
     With --backend sim there are more mutants, and none has a scenario of its own: each seed draws one, and mutants and
     the honest server get the same seeds (1..200 by default).
 
-    With --auto they are made by small changes of the server's code, and those that no check sees are listed.
+    With --auto they are made by small changes of the server's code, and those that no check sees are listed. Results
+    are kept in RUNS/auto, and a second call goes on from there; delete it when the server or the harness has changed.
 
     \b
     Example: tracegen mutants --seeds 1..50
@@ -193,7 +191,7 @@ def mutants(
         if lists:
             return _print(_mutants_known())
         if auto:
-            raise typer.Exit(try_all(module or (), sample, seed, each_s, jobs, runs / "auto", as_json))
+            raise typer.Exit(try_all(module or (), sample, seed, jobs, runs / "auto", as_json))
         check_backend(backend)
         chosen = [*(only or ()), *map(str, patch or ())]
         if backend == "sim":

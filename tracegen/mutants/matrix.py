@@ -18,8 +18,9 @@ import msgspec
 
 from tracegen.errors import HarnessError
 from tracegen.mutants import catalogue
-from tracegen.mutants.auto.reach import Attempt, Reach, reaches
+from tracegen.mutants.auto.attempts import Attempt
 from tracegen.mutants.catalogue import SOURCES, Change
+from tracegen.mutants.reach import Reach, reaches
 from tracegen.scenario import Scenario, find
 from tracegen.systems.amberio.watch.findings import By
 

@@ -1,15 +1,19 @@
 """Generated mutants: which ones are made, and the results of trying them."""
 
+from collections.abc import Sequence
+from itertools import product
 from pathlib import Path
+from typing import Any
 
 import msgspec
 import pytest
 
-from tracegen.mutants.auto import trying
-from tracegen.mutants.auto.command import made_in
-from tracegen.mutants.auto.operators import Made, mutants_of
-from tracegen.mutants.auto.reach import Attempt, Reach
-from tracegen.mutants.auto.trying import argued, try_made
+from tracegen.mutants import catalogue
+from tracegen.mutants.auto import command, probes
+from tracegen.mutants.auto.attempts import HUNG, Attempt, Run, run
+from tracegen.mutants.auto.command import made_in, sample_of
+from tracegen.mutants.auto.operators import mutants_of
+from tracegen.mutants.auto.trying import Trials, argued
 from tracegen.mutants.catalogue import SOURCES, Change
 from tracegen.mutants.start import changed
 
@@ -52,33 +56,77 @@ def test_mutants_are_made_of_all_the_server_s_rooms_and_not_of_tests() -> None:
     assert not [file for file in files if "/tests/" in file]
 
 
-def broken(find: str, replace: str) -> Made:
-    """A change to a line that every attempt executes."""
-    return Made(CHANGE, 1, 1, find, replace, True, Change(CHANGE, find, replace))
+PROBED = """
+def decide(a, b, c):
+    seen = []
+    if a is not None and a < b or c:
+        seen.append(max(b, 1))
+    seen.append(b or None)
+    return seen, c and (b >= 1 or a), 0 < b <= 1
+"""
 
 
-def tried(made: Made, room: Path) -> tuple[str, int]:
-    done = try_made(made, [Reach(Attempt(1), 0.0, {})], room, each_s=1.0)
-    assert (done.patch != "") == (done.result == "survived")
-    return done.result, done.attempts
+def result_of(source: str, arguments: Sequence[object]) -> str:
+    names: dict[str, Any] = {}
+    exec(source, names)
+    try:
+        return repr(names["decide"](*arguments))
+    except TypeError:
+        return "an error"
 
 
-def test_a_mutant_is_caught_or_survives_and_then_its_file_is_kept(tmp_path: Path) -> None:
-    assert tried(broken("found.generation + 1", "found.generation"), tmp_path) == ("caught", 1)
-    assert tried(broken("found.generation + 1", "1 + found.generation"), tmp_path) == ("survived", 1)
+def test_probes_change_nothing_and_are_hit_whenever_their_mutant_makes_a_difference() -> None:
+    made = mutants_of("x.py", PROBED)
+    probed = probes.with_probes(PROBED, {one.name: one.probe for one in made if one.probe})
+    (boundary,) = (one for one in made if (one.line, one.what) == (4, "< is <="))
+    for a, b, c in product((None, 0, 1), (0, 1, 2), (False, True)):
+        probes.hits.clear()
+        honest = result_of(PROBED, (a, b, c))
+        assert result_of(probed, (a, b, c)) == honest
+        assert probes.hits[boundary.name] == (a == b)
+        for one in (one for one in made if not probes.hits[one.name]):
+            assert result_of(changed(PROBED, [msgspec.to_builtins(one.change)]), (a, b, c)) == honest, one.what
 
 
-@pytest.mark.simulations
-def test_a_mutant_that_hangs_is_ended(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(trying, "HANGS_AFTER_S", 0.5)
-    read = '    if change.operation == "read":\n'
-    endless = broken(read, f"    while change:\n        pass\n{read}")
-    assert tried(endless, tmp_path) == ("hung", 1)
+def test_a_run_has_only_its_own_changes_and_is_ended_if_it_hangs() -> None:
+    def finding(replace: str, cpu_s_max: float = 60) -> str:
+        change = Change(CHANGE, "found.generation + 1", replace)
+        return run(Attempt(1, "own-disk-hangs"), [change], cpu_s_max).finding
+
+    assert finding("found.generation").startswith("trace: ")
+    assert finding("1 + found.generation") == ""
+    assert finding("any(iter(int, 1))", cpu_s_max=0.5) == HUNG
 
 
-def test_what_no_attempt_runs_is_not_tried(tmp_path: Path) -> None:
-    made = msgspec.structs.replace(broken("found.generation + 1", "0"), runs_on_import=False)
-    assert tried(made, tmp_path) == ("not reached", 0)
+MADE = [one for one in made_in([CHANGE]) if one.probe and (one.file, one.code, one.what) not in argued()][::20]
+EASY, HARD, UNREACHED, *SURVIVORS = MADE
+CHEAP, COSTLY, FAILING = ATTEMPTS = Attempt(1), Attempt(2), Attempt(3)
+
+
+def scripted(attempt: Attempt, changes: Sequence[Change], cpu_s_max: float) -> Run:
+    """Every attempt catches EASY, only the costly one HARD, and one fails whatever the server is."""
+    fails = EASY.change in changes or (attempt == COSTLY and HARD.change in changes) or attempt == FAILING
+    return Run(attempt, "wrong" * fails, attempt.seed, {one.name: 1 for one in MADE if one != UNREACHED})
+
+
+def test_a_mutant_is_caught_only_alone_and_by_a_run_that_the_honest_server_passes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(command, "made_in", lambda _: MADE)
+    monkeypatch.setattr(command, "all_attempts", lambda: list(ATTEMPTS))
+    monkeypatch.setattr(command, "run", scripted)
+    assert command.try_all((), None, 1, 1, tmp_path, as_json=False) == 1
+    kept = Trials(MADE, tmp_path, scripted)
+    results = [(kept.result(one).result, kept.result(one).attempts) for one in MADE]
+    assert results == [("caught", 1), ("caught", 2), ("not reached", 0), *[("survived", 2)] * len(SURVIVORS)]
+    assert catalogue.changes_of([str(tmp_path / f"{SURVIVORS[0].name}.toml")]) == (SURVIVORS[0].change,)
+    monkeypatch.setattr(command, "run", lambda *_: pytest.fail("nothing is tried twice"))
+    assert command.try_all((), None, 1, 1, tmp_path, as_json=True) == 1
+
+
+def test_a_sample_does_not_depend_on_the_mutants_that_it_leaves_out() -> None:
+    made = made_in([CHANGE])
+    assert sample_of(sample_of(made, 30, 1)[::-1], 10, 1) == sample_of(made, 10, 1) != sample_of(made, 10, 2)
 
 
 def test_every_survivor_that_is_argued_is_one_that_is_made() -> None:

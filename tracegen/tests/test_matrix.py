@@ -8,8 +8,9 @@ from typer.testing import CliRunner
 
 from tracegen.cli import app
 from tracegen.mutants import catalogue, matrix_command
-from tracegen.mutants.auto.reach import Attempt, Reach
+from tracegen.mutants.auto.attempts import Attempt
 from tracegen.mutants.matrix import Matrix, Trials, Worth
+from tracegen.mutants.reach import Reach
 from tracegen.scenario import Scenario
 from tracegen.systems.amberio.watch.findings import By
 

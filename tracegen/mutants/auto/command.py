@@ -2,22 +2,26 @@
 
 import random
 from collections import Counter
-from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor, as_completed
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar, get_args
 
+import msgspec
 from rich.table import Table
 
 from checker.terminal import Terminal, echo_json
 from tracegen.checking import ACCEPTED, REFUSED
 from tracegen.errors import HarnessError
+from tracegen.mutants.auto.attempts import all_attempts, run
 from tracegen.mutants.auto.operators import Made, mutants_of
+from tracegen.mutants.auto.trying import Result, Trials, Tried
 from tracegen.mutants.catalogue import SOURCES
 from tracegen.progress import Progress
 
 ROOMS: Final = ("impl/protocol", "impl/node", "impl/storage", "impl/archive")
-COLUMNS: Final = ("caught", "hung", "survived", "argued", "not reached")
+Item = TypeVar("Item")
 
 
 def made_in(modules: Sequence[str]) -> list[Made]:
@@ -36,41 +40,58 @@ def made_in(modules: Sequence[str]) -> list[Made]:
     return made
 
 
-def try_all(
-    modules: Sequence[str], sample: int | None, seed: int, each_s: float, jobs: int, runs: Path, as_json: bool
-) -> int:
-    """Generate mutants, try all or a sample, and list those that survive. Returns the exit code."""
-    from tracegen.mutants.auto.reach import reaches  # brings the server's code with it
-    from tracegen.mutants.auto.trying import Tried, try_made
+def sample_of(made: Sequence[Made], count: int | None, seed: int) -> list[Made]:
+    """A random sample. A larger one includes a smaller one, and changes of the server leave most of it the same."""
+    return sorted(made, key=lambda one: random.Random(f"{seed}/{one.name}").random())[:count]
 
+
+def try_all(modules: Sequence[str], sample: int | None, seed: int, jobs: int, runs: Path, as_json: bool) -> int:
+    """Generate mutants, try all or a sample, and list those that survive. Returns the exit code."""
     console = Terminal(stderr=as_json, markup=False)
     made = made_in(modules)
-    chosen = made if sample is None else random.Random(seed).sample(made, min(sample, len(made)))
-    tried: list[Tried] = []
+    chosen = sample_of(made, sample, seed)
+    trials = Trials([*made_in(()), *made], runs, run)
+    attempts = all_attempts()
     with Progress("auto") as progress:
-        reached = reaches([one.file for one in made], runs, progress.notify)
-        with ThreadPoolExecutor(jobs) as pool:
-            under_way = [pool.submit(try_made, one, reached, runs, each_s) for one in chosen]
-            try:
-                for done in as_completed(under_way):
-                    tried.append(one := done.result())
-                    progress.notify(f"{len(tried)} of {len(chosen)} mutants, {one.made.file}:{one.made.line} last")
-                    if one.result in ("survived", "not reached"):
-                        console.print(f"{one.made.file}:{one.made.line}: {one.made.what}: {one.result} {one.patch}")
-            except KeyboardInterrupt:
-                console.print("ended early: this is what was tried so far")
-            finally:
-                pool.shutdown(cancel_futures=True)
+        _each("attempts of the honest server", trials.measure, attempts, jobs, progress)
+        _each("mutants alone", trials.try_alone, chosen, jobs, progress)
+        attempts.sort(key=lambda attempt: trials.honest[attempt].cpu_s)
+        _each("attempts with the survivors", partial(trials.try_together, chosen), attempts, jobs, progress)
+    for failed in (each for each in trials.honest.values() if each.finding):
+        console.print(f"{failed.attempt} is left out, as the honest server fails it: {failed.finding}")
+    tried = [trials.result(one) for one in sorted(chosen, key=lambda one: (one.file, one.line))]
+    survivors = [one for one in tried if one.result in ("survived", "not reached")]
+    for one in survivors:
+        console.print(f"{one.made.file}:{one.made.line}: {one.made.what}: {one.result}; {_patch(one.made, runs)}")
+    console.print(_table(made, tried))
     if as_json:
         echo_json(tried)
-    table = Table(box=None, pad_edge=False)
-    table.add_column("module")
-    for title in ("made", "tried", *COLUMNS):
+    return REFUSED if survivors else ACCEPTED
+
+
+def _each(what: str, work: Callable[[Item], None], items: Sequence[Item], jobs: int, progress: Progress) -> None:
+    with ThreadPoolExecutor(jobs) as pool:
+        for done, _ in enumerate(pool.map(work, items), start=1):
+            progress.notify(f"{done} of {len(items)} {what}")
+
+
+def _patch(made: Made, runs: Path) -> Path:
+    """Write a mutant's file, for `--patch` and `--mutant`. A JSON string is also one in TOML."""
+    fields = msgspec.structs.asdict(made.change)
+    lines = [f"{key} = {msgspec.json.encode(value).decode()}\n" for key, value in fields.items()]
+    file = runs / f"{made.name}.toml"
+    file.write_text("".join(["[[change]]\n", *lines]), encoding="utf-8")
+    return file
+
+
+def _table(made: Sequence[Made], tried: Sequence[Tried]) -> Table:
+    def package(one: Made) -> str:
+        return "/".join(Path(one.file).parts[:2])
+
+    table = Table("package", box=None, pad_edge=False)
+    for title in ("made", "tried", *get_args(Result)):
         table.add_column(title, justify="right")
-    rooms = sorted({str(Path(one.file).parent) for one in made})
-    for room in rooms:
-        results = Counter(one.result for one in tried if str(Path(one.made.file).parent) == room)
-        count = sum(str(Path(one.file).parent) == room for one in made)
-        table.add_row(room, f"{count:,}", str(results.total()), *(str(results[column]) for column in COLUMNS))
-    console.print(table)
-    return REFUSED if any(one.result in ("survived", "not reached") for one in tried) else ACCEPTED
+    for name, count in sorted(Counter(map(package, made)).items()):
+        results = Counter(one.result for one in tried if package(one.made) == name)
+        table.add_row(name, f"{count:,}", str(results.total()), *(str(results[each]) for each in get_args(Result)))
+    return table

@@ -6,11 +6,15 @@ error messages, assertions, annotations.
 """
 
 import ast
+import hashlib
+from functools import cached_property
 from itertools import pairwise
+from pathlib import Path
 from typing import Final, NamedTuple
 
 import msgspec
 
+from tracegen.mutants.auto.probes import ORDERINGS, Probe, When, span_of
 from tracegen.mutants.catalogue import Change
 
 NEIGHBOURS: Final[dict[type[ast.cmpop], str]] = {
@@ -32,19 +36,23 @@ UNSEEN: Final = ("log", "metrics", "_metrics", "counters")
 """Calls to these and their attributes are not part of what a server promises."""
 
 
-class Made(msgspec.Struct, frozen=True):
+class Made(msgspec.Struct, frozen=True, dict=True):
     """A mutant: the lines of a file that it changes, a description, and the change itself.
 
-    `code` is the first of the lines. `runs_on_import`: the code is outside any function.
+    `code` is the first of the lines. Code outside functions has no `probe`: it may matter in every run.
     """
 
     file: str
     line: int
-    last_line: int
     code: str
     what: str
-    runs_on_import: bool
+    probe: Probe | None
     change: Change
+
+    @cached_property
+    def name(self) -> str:
+        """Stays the same while other lines of the file change."""
+        return f"{Path(self.file).stem}-{hashlib.sha256(msgspec.json.encode(self.change)).hexdigest()[:8]}"
 
 
 class _Edit(NamedTuple):
@@ -52,7 +60,7 @@ class _Edit(NamedTuple):
     end: int
     text: str
     what: str
-    runs_on_import: bool
+    probe: Probe | None
 
 
 def mutants_of(file: str, source: str) -> list[Made]:
@@ -88,11 +96,11 @@ class _Edits(ast.NodeVisitor):
         start, end = self._span(node)
         return self._source[start:end]
 
-    def _replace(self, node: ast.expr | ast.stmt, text: str, what: str) -> None:
-        self._note(*self._span(node), text, what)
+    def _replace(self, node: ast.expr | ast.stmt, text: str, what: str, when: When = "evaluated") -> None:
+        self._note(*self._span(node), text, what, Probe(span_of(node), when))
 
-    def _note(self, start: int, end: int, text: str, what: str) -> None:
-        self.edits.append(_Edit(start, end, text, what, self._runs_on_import))
+    def _note(self, start: int, end: int, text: str, what: str, probe: Probe) -> None:
+        self.edits.append(_Edit(start, end, text, what, None if self._runs_on_import else probe))
 
     # -- ignored code
 
@@ -108,6 +116,9 @@ class _Edits(ast.NodeVisitor):
     def visit_AnnAssign(self, node: ast.AnnAssign) -> None:
         if node.value is not None:
             self.visit(node.value)
+
+    def visit_MatchValue(self, node: ast.MatchValue) -> None:
+        pass
 
     def visit_arguments(self, node: ast.arguments) -> None:
         pass
@@ -159,14 +170,15 @@ class _Edits(ast.NodeVisitor):
             between = self._source[start:end]
             if between.strip() and not set(between) & set("()#\n"):
                 other = NEIGHBOURS[type(operator)]
-                self._note(start, end, f" {other} ", f"{between.strip()} is {other}")
+                when: When = "equal" if type(operator) in ORDERINGS and len(node.ops) == 1 else "evaluated"
+                self._note(start, end, f" {other} ", f"{between.strip()} is {other}", Probe(span_of(node), when))
             before = after
         self.generic_visit(node)
 
     def visit_BoolOp(self, node: ast.BoolOp) -> None:
         for part in node.values:
             neutral = "True" if isinstance(node.op, ast.And) else "False"
-            self._replace(part, neutral, f"{_short(self._text(part))} is not asked")
+            self._replace(part, neutral, f"{_short(self._text(part))} is not asked", "decides")
         self.generic_visit(node)
 
     def visit_Constant(self, node: ast.Constant) -> None:
@@ -203,18 +215,19 @@ class _Edits(ast.NodeVisitor):
     def _body(self, body: list[ast.stmt]) -> None:
         simple = [statement for statement in body if _is_simple(statement)]
         for statement in simple:
-            self._replace(statement, "pass", f"left out: {_short(self._text(statement))}")
+            self._replace(statement, "pass", f"left out: {_short(self._text(statement))}", "executed")
             if isinstance(statement, ast.Expr) and isinstance(statement.value, ast.Await):
                 waited = self._text(statement.value.value)
                 later = f'__import__("asyncio").ensure_future({waited})'
-                self._replace(statement, later, f"not waited for: {_short(waited)}")
+                self._replace(statement, later, f"not waited for: {_short(waited)}", "executed")
         for one, other in pairwise(body):
             # the order of two plain assignments makes no difference
             if one in simple and other in simple and (isinstance(one, ast.Expr) or isinstance(other, ast.Expr)):
                 start, end = self._span(one)[0], self._span(other)[1]
                 between = self._source[self._span(one)[1] : self._span(other)[0]]
                 swapped = self._text(other) + between + self._text(one)
-                self._note(start, end, swapped, f"after the next one: {_short(self._text(one))}")
+                what = f"after the next one: {_short(self._text(one))}"
+                self._note(start, end, swapped, what, Probe(span_of(one), "executed"))
         for statement in body:
             self.visit(statement)
 
@@ -258,6 +271,5 @@ def _made(file: str, source: str, edit: _Edit) -> Made:
         last = min(len(source), source.find("\n", last) + 1 or len(source))
     change = Change(file, source[first:last], source[first : edit.start] + edit.text + source[edit.end : last])
     line = source.count("\n", 0, edit.start) + 1
-    last_line = line + source.count("\n", edit.start, edit.end)
     code = source.splitlines()[line - 1].strip()
-    return Made(file, line, last_line, code, edit.what, edit.runs_on_import, change)
+    return Made(file, line, code, edit.what, edit.probe, change)

@@ -1,108 +1,148 @@
-"""Tries generated mutants: a check must catch each one within some seconds of CPU time."""
+"""Decides which generated mutants are tried in which runs, and keeps the results, so that a later call goes on.
 
-import os
-import signal
-import sys
-import time
-from collections.abc import Sequence
+First the honest server makes every attempt with probes. Then each mutant is tried alone where it is most likely to
+show. Those that are left share the remaining attempts (`mutants/groups.py`).
+"""
+
+import math
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from functools import cache, partial
 from pathlib import Path
-from typing import Final, Literal
-from zlib import crc32
+from typing import Final, Literal, TypeVar
 
 import msgspec
 
-from tracegen.errors import HarnessError
+from tracegen.mutants.auto.attempts import HUNG, Attempt, Run
 from tracegen.mutants.auto.operators import Made
-from tracegen.mutants.auto.reach import Attempt, Reach, reaching
-from tracegen.mutants.catalogue import changes_of
-from tracegen.mutants.process import call_with
+from tracegen.mutants.auto.probes import Probe, with_probes
+from tracegen.mutants.catalogue import SOURCES, Change, Mutant
+from tracegen.mutants.groups import Group, culprits, grouped
 
 EQUIVALENT: Final = Path(__file__).parent / "equivalent.toml"
-HANGS_AFTER_S: Final = 20.0
-"""An attempt that takes this plus ten times the honest server's time is stopped, and its mutant counts as found."""
-REAL_S: Final = 600
+HONEST_S_MAX: Final = 120.0
+HANGS_AFTER_S: Final = 4.0
+SLOWER_MAX: Final = 4
+"""A run hangs if it takes this many times the processor time of the honest server with probes, plus HANGS_AFTER_S."""
+GROUP_MAX: Final = 32
 
-Result = Literal["caught", "hung", "survived", "argued", "not reached"]
+Result = Literal["caught", "hung", "argued", "survived", "not reached"]
+Runner = Callable[[Attempt, Sequence[Change], float], Run]
+Line = TypeVar("Line")
 
 
-class Tried(msgspec.Struct, frozen=True, kw_only=True):
-    """The result for a mutant, and the reason. If no check caught it, `patch` is its file, for `--mutant`."""
+class Tried(msgspec.Struct, frozen=True):
+    """The result for a mutant after this many attempts; `why` is the finding, or the argument."""
 
     made: Made
     result: Result
-    attempts: int = 0
-    cpu_s: float = 0.0
+    attempts: int
     why: str = ""
-    patch: str = ""
 
 
 class Argued(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A mutant that no run can distinguish from the honest server, or that breaks no promise, and the reason."""
+    """Mutants of a line that no run can tell from the honest server, or that break no promise, and the reason."""
 
-    file: str
     code: str
-    what: str
+    changes: tuple[str, ...]
     why: str
 
 
+class _Entry(msgspec.Struct, frozen=True):
+    """A run of the server with these mutants. Only a run with a single mutant is kept if it has a finding."""
+
+    mutants: Group
+    run: Run
+
+
+@cache
 def argued() -> dict[tuple[str, str, str], str]:
-    """For each accepted survivor, the reason why it may survive, by file, line of code and change."""
-    kept = msgspec.toml.decode(EQUIVALENT.read_bytes(), type=dict[str, list[Argued]])
-    return {(one.file, one.code, one.what): one.why for one in kept.get("equivalent", [])}
+    """The reason why a mutant may survive, by its file, line of code and change."""
+    files = msgspec.toml.decode(EQUIVALENT.read_bytes(), type=dict[str, list[Argued]])
+    return {(file, one.code, what): one.why for file, own in files.items() for one in own for what in one.changes}
 
 
-def try_made(made: Made, reached: Sequence[Reach], kept: Path, each_s: float) -> Tried:
-    """Run one attempt after another that executes these lines, until the mutant is caught or its time is up."""
-    if why := argued().get((made.file, made.code, made.what)):
-        return Tried(made=made, result="argued", why=why)
-    if made.runs_on_import:
-        chosen = sorted(reached, key=lambda reach: reach.cpu_s)
-    else:
-        chosen = list(reaching(reached, made.file, range(made.line, made.last_line + 1)))
-    if not chosen:
-        return Tried(made=made, result="not reached", why="no attempt runs this line")
-    kept.mkdir(parents=True, exist_ok=True)
-    place = made.file.removesuffix(".py").replace("/", "-")
-    patch = kept / f"{place}-{made.line}-{crc32(repr(made).encode()):08x}.toml"
-    patch.write_text(_as_toml(made))
-    changes_of([str(patch)])  # a patch that does not apply must not count as a mutant that was caught
-    spent_s = 0.0
-    for number, reach in enumerate(chosen, 1):
-        left_s = HANGS_AFTER_S + 10 * reach.cpu_s
-        try:
-            why, cpu_s = call_with([str(patch)], attempt_here, reach.attempt, str(patch), kept / "runs", left_s)
-        except HarnessError as error:
-            if "SIGTERM" in str(error) or "SIGKILL" in str(error):
-                raise  # it was stopped from outside, not by the mutant
-            patch.unlink()
-            result: Result = "hung" if "SIGPROF" in str(error) or "SIGALRM" in str(error) else "caught"
-            return Tried(made=made, result=result, attempts=number, cpu_s=spent_s + left_s, why=str(error))
-        spent_s += cpu_s
-        if why:
-            patch.unlink()
-            return Tried(made=made, result="caught", attempts=number, cpu_s=round(spent_s, 2), why=why)
-        if spent_s >= each_s:
-            break
-    return Tried(made=made, result="survived", attempts=number, cpu_s=round(spent_s, 2), patch=str(patch))
+class Trials:
+    """All mutants and their results so far. Threads may call one method at a time with different arguments."""
+
+    def __init__(self, made: Sequence[Made], kept: Path, run: Runner) -> None:
+        kept.mkdir(parents=True, exist_ok=True)
+        self._made = {one.name: one for one in made}
+        self._run = run
+        self._honest_file, self._file = kept / "honest.ndjson", kept / "tried.ndjson"
+        self._probed: list[Change] = []
+        self.honest = {each.attempt: each for each in _read(self._honest_file, Run)}
+        self._runs: defaultdict[str, dict[Attempt, Run]] = defaultdict(dict)
+        for entry in _read(self._file, _Entry):
+            self._note(entry)
+
+    def measure(self, attempt: Attempt) -> None:
+        """Make an attempt with the honest server and all probes, unless that has been done."""
+        if attempt not in self.honest:
+            self._probed = self._probed or _probed(list(self._made.values()))
+            self.honest[attempt] = self._run(attempt, self._probed, HONEST_S_MAX)
+            _append(self._honest_file, self.honest[attempt])
+
+    def try_alone(self, made: Made) -> None:
+        """Try a mutant where it makes a difference at the least cost, and then where it does so most densely."""
+        hits = self._hits(made)
+        for weight in (math.log1p, float) if hits else ():
+            _, _, best = max((weight(hits[each]) / self.honest[each].cpu_s ** 2, str(each), each) for each in hits)
+            if self._is_open(made, best):
+                self._fails(best, (made.name,))
+
+    def try_together(self, chosen: Sequence[Made], attempt: Attempt) -> None:
+        """Try in this attempt all of these mutants that it may catch, and no earlier one has."""
+        left = [made for made in chosen if attempt in self._hits(made) and self._is_open(made, attempt)]
+        for group in grouped({made.name: Mutant((made.change,)).places() for made in left}, GROUP_MAX):
+            for _ in culprits(group, partial(self._fails, attempt)):
+                pass  # `_fails` has kept the result
+
+    def result(self, made: Made) -> Tried:
+        """What is known of a mutant. A finding counts for more than an argument."""
+        runs = list(self._runs[made.name].values())
+        if found := next((run for run in runs if run.finding), None):
+            result: Result = "hung" if found.finding == HUNG else "caught"
+            return Tried(made, result, len(runs), f"{found.attempt}: {found.finding}")
+        if why := argued().get((made.file, made.code, made.what)):
+            return Tried(made, "argued", len(runs), why)
+        return Tried(made, "survived" if self._hits(made) else "not reached", len(runs))
+
+    def _hits(self, made: Made) -> dict[Attempt, int]:
+        """Without the attempts that the honest server fails, which would seem to catch every mutant."""
+        passed = (run for run in self.honest.values() if not run.finding)
+        return {run.attempt: hits for run in passed if (hits := run.hits.get(made.name, 0) if made.probe else 1)}
+
+    def _is_open(self, made: Made, attempt: Attempt) -> bool:
+        return attempt not in self._runs[made.name] and self.result(made).result == "survived"
+
+    def _fails(self, attempt: Attempt, group: Group) -> Run | None:
+        cpu_s_max = HANGS_AFTER_S + SLOWER_MAX * self.honest[attempt].cpu_s
+        run = self._run(attempt, [self._made[name].change for name in group], cpu_s_max)
+        if not run.finding or len(group) == 1:
+            self._note(_Entry(group, run))
+            _append(self._file, _Entry(group, run))
+        return run if run.finding else None
+
+    def _note(self, entry: _Entry) -> None:
+        for name in entry.mutants:
+            self._runs[name][entry.run.attempt] = entry.run
 
 
-def attempt_here(attempt: Attempt, patch: str, keep: Path, left_s: float) -> tuple[str, float]:
-    """Runs in the mutant's process. Returns the first finding, or "", and the CPU seconds. Kills a hanging attempt."""
-    with open(os.devnull, "w") as nowhere:
-        os.dup2(nowhere.fileno(), sys.stderr.fileno())  # the error output of a mutant is of no interest
-    signal.setitimer(signal.ITIMER_PROF, left_s)
-    signal.setitimer(signal.ITIMER_REAL, REAL_S)
-    began_s = time.process_time()
-    outcome = attempt.make((patch,), keep)
-    signal.setitimer(signal.ITIMER_PROF, 0)
-    signal.setitimer(signal.ITIMER_REAL, 0)
-    return outcome.found[0].splitlines()[-1] if outcome.found else "", time.process_time() - began_s
+def _probed(made: Sequence[Made]) -> list[Change]:
+    """Changes that replace whole files by their versions with probes."""
+    by_file: defaultdict[str, dict[str, Probe]] = defaultdict(dict)
+    for one in made:
+        if one.probe is not None:
+            by_file[one.file][one.name] = one.probe
+    sources = {file: (SOURCES / file).read_text(encoding="utf-8") for file in by_file}
+    return [Change(file, source, with_probes(source, by_file[file])) for file, source in sources.items()]
 
 
-def _as_toml(made: Made) -> str:
-    def text(value: str) -> str:
-        return f"'''\n{value}'''" if "'''" not in value else msgspec.json.encode(value).decode()
+def _read(file: Path, kind: type[Line]) -> list[Line]:
+    return msgspec.json.Decoder(kind).decode_lines(file.read_bytes()) if file.exists() else []
 
-    change = made.change
-    head = f"# {made.file}:{made.line}: {' '.join(made.what.split())}\n[[change]]\nfile = '{change.file}'\n"
-    return f"{head}find = {text(change.find)}\nreplace = {text(change.replace)}\n"
+
+def _append(file: Path, line: object) -> None:
+    with file.open("ab", buffering=0) as lines:
+        lines.write(msgspec.json.encode(line) + b"\n")

@@ -1,38 +1,21 @@
-"""Measures which lines of the server each attempt executes, so that a mutant is tried only where it can matter.
-
-An attempt is a simulated run, either of a drawn scenario or of one made for a certain mutant; the latter are short. The
-honest server is measured, once.
-"""
+"""Measures which lines of the honest server each scenario executes: a mutant is tried only where it can matter."""
 
 import hashlib
 import math
 import sys
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from types import CodeType, FrameType
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 
 from tracegen import scenario as scenarios
+from tracegen.mutants.auto.attempts import Attempt
 from tracegen.mutants.catalogue import SOURCES
 from tracegen.mutants.process import call_with
-from tracegen.mutants.trials import on_real_nodes
-from tracegen.swarm.trial import Outcome, try_seed
-
-SEEDS: Final = 16
-
-
-class Attempt(msgspec.Struct, frozen=True):
-    """A seed, with the name of a scenario that comes with the harness; without one, the seed draws the scenario."""
-
-    seed: int
-    scenario: str = ""
-
-    def make(self, mutants: Sequence[str], keep: Path) -> Outcome:
-        """Simulate it, in this process if that has these mutants."""
-        return try_seed(self.seed, mutants, keep, scenario=scenarios.find(self.scenario) if self.scenario else None)
+from tracegen.swarm.trial import try_seed
 
 
 class Reach(msgspec.Struct, frozen=True):
@@ -43,34 +26,24 @@ class Reach(msgspec.Struct, frozen=True):
     lines: dict[str, frozenset[int]]
 
 
-def attempts() -> list[Attempt]:
-    """All attempts."""
-    short = [scenarios.find(f"mutant-{mutant}") for mutant in on_real_nodes()]
-    return [
-        *(Attempt(seed) for seed in range(1, SEEDS + 1)),
-        *(Attempt(scenario.seed, scenario.name) for scenario in short),
-    ]
-
-
 def reaches(
     files: Sequence[str],
     kept: Path,
     notify: Callable[[str], None],
-    of: Sequence[Attempt] | None = None,
+    attempts: Sequence[Attempt],
     end_s: float = math.inf,
 ) -> list[Reach]:
-    """The lines of these files that each attempt executes; by default those of `attempts`.
+    """The lines of these files that each attempt executes.
 
     Results for the same sources are cached in `kept`. No attempt begins after `end_s`, on the monotonic clock; those
     that are not measured by then are missing.
     """
-    wanted_attempts = attempts() if of is None else of
-    digest = hashlib.sha256(repr(wanted_attempts).encode())
+    digest = hashlib.sha256(repr(attempts).encode())
     for file in sorted((SOURCES / "impl").rglob("*.py")):
         digest.update(file.read_bytes())
     place = kept / f"reached-{digest.hexdigest()[:12]}.json"
     known = msgspec.json.decode(place.read_bytes(), type=list[Reach]) if place.exists() else []
-    missing = [attempt for attempt in wanted_attempts if attempt not in {reach.attempt for reach in known}]
+    missing = [attempt for attempt in attempts if attempt not in {reach.attempt for reach in known}]
     for number, attempt in enumerate(missing, 1):
         if time.monotonic() >= end_s:
             break
@@ -110,7 +83,7 @@ def reach_of(attempt: Attempt, keep: Path) -> Reach:
     began_s = time.process_time()
     sys.settrace(entered)
     try:
-        attempt.make((), keep)
+        try_seed(attempt.seed, (), keep, scenario=scenarios.find(attempt.scenario))
     finally:
         sys.settrace(None)
     cpu_s = round(time.process_time() - began_s, 2)
@@ -119,10 +92,3 @@ def reach_of(attempt: Attempt, keep: Path) -> Reach:
         lines = {line for _, _, line in code.co_lines() if line}
         seen.setdefault(code.co_filename.removeprefix(root), set()).update(lines - never)
     return Reach(attempt, cpu_s, {file: frozenset(lines) for file, lines in seen.items()})
-
-
-def reaching(reached: Sequence[Reach], file: str, lines: range) -> Iterator[Reach]:
-    """The attempts that execute any of these lines, cheapest first."""
-    for reach in sorted(reached, key=lambda reach: reach.cpu_s):
-        if not reach.lines.get(file, frozenset()).isdisjoint(lines):
-            yield reach

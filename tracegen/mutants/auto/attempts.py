@@ -1,0 +1,132 @@
+"""The runs in which generated mutants are tried, each in a process of its own: simulations and crash tests.
+
+Starting Python costs more than a short simulation. So each thread keeps a process that has imported the libraries but
+not the server, and forks it for every run.
+"""
+
+import asyncio
+import gc
+import os
+import signal
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Sequence
+from multiprocessing import get_context
+from multiprocessing.connection import Connection
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from tracegen import scenario as scenarios
+from tracegen.backend.choice import can_do
+from tracegen.backend.spawning import die_with_parent
+from tracegen.errors import HarnessError
+from tracegen.mutants.auto import probes
+from tracegen.mutants.catalogue import Change
+from tracegen.mutants.start import install
+from tracegen.swarm.child import Child
+
+SEEDS: Final = 48
+CRASH: Final = "crash"
+MIGRATION: Final = "crash in a migration"
+HUNG: Final = "the run does not end"
+WALL_S_MAX: Final = 300
+"""For a mutant that waits for ever on a real thread, and so uses no processor time."""
+_PRELOADED: Final = ("apsw", "prometheus_client", "structlog", "tornado.web", "yaml", "tracegen.run", __name__)
+_of_thread: Final = threading.local()
+
+
+class Attempt(msgspec.Struct, frozen=True):
+    """A seed, with the name of a shipped scenario, CRASH or MIGRATION. Without a name, the seed draws the scenario."""
+
+    seed: int
+    scenario: str = ""
+
+    def __str__(self) -> str:
+        return f"seed {self.seed}" + (f" of {self.scenario}" if self.scenario else "")
+
+
+class Run(msgspec.Struct, frozen=True):
+    """The result of an attempt: its first finding or "", its processor time, and the hits of its probes, if any."""
+
+    attempt: Attempt
+    finding: str
+    cpu_s: float
+    hits: dict[str, int] = {}
+
+
+def all_attempts() -> list[Attempt]:
+    """The first seeds of the swarm, every scenario that can be simulated, and two crash tests."""
+    shipped = [each for each in map(scenarios.find, scenarios.names()) if can_do("sim", each)]
+    return [
+        *(Attempt(seed) for seed in range(1, SEEDS + 1)),
+        *(Attempt(each.seed, each.name) for each in shipped if each.group != "mutants"),
+        Attempt(1, CRASH),
+        Attempt(1, MIGRATION),
+    ]
+
+
+def run(attempt: Attempt, changes: Sequence[Change], cpu_s_max: float) -> Run:
+    """Make an attempt with a server that has these changes. Raises HarnessError if it is stopped from outside."""
+    parent: Child | None = getattr(_of_thread, "parent", None)
+    if parent is None or not parent.is_alive:
+        parent = _of_thread.parent = Child(f"import {', '.join(_PRELOADED)}")
+    done: Run = parent.call(_fork, attempt, changes, cpu_s_max)
+    return done
+
+
+def _fork(attempt: Attempt, changes: Sequence[Change], cpu_s_max: float) -> Run:
+    assert "impl" not in sys.modules, "code that has been imported cannot be changed"
+    context = get_context("fork")
+    ours, theirs = context.Pipe(duplex=False)
+    with ours, tempfile.TemporaryDirectory(prefix="amberio-auto-", ignore_cleanup_errors=True) as keep:
+        process = context.Process(target=_run_here, args=(attempt, changes, cpu_s_max, Path(keep), theirs))
+        process.start()
+        theirs.close()
+        try:
+            return msgspec.msgpack.decode(ours.recv_bytes(), type=Run)
+        except EOFError:
+            process.join()
+            if process.exitcode in (-signal.SIGPROF, -signal.SIGALRM):
+                return Run(attempt, HUNG, cpu_s_max)
+            if process.exitcode in (-signal.SIGTERM, -signal.SIGKILL):
+                raise HarnessError(f"{attempt} was stopped from outside; is the machine out of memory?") from None
+            return Run(attempt, f"the server's process ended with {process.exitcode}", 0.0)
+        finally:
+            process.kill()  # a mutant may leave threads behind
+            process.join()
+
+
+def _run_here(attempt: Attempt, changes: Sequence[Change], cpu_s_max: float, keep: Path, pipe: Connection) -> None:
+    die_with_parent()
+    with open(os.devnull, "w") as nowhere:
+        os.dup2(nowhere.fileno(), sys.stderr.fileno())  # the error output of a mutant is of no interest
+    signal.setitimer(signal.ITIMER_PROF, cpu_s_max)
+    signal.setitimer(signal.ITIMER_REAL, WALL_S_MAX)
+    install([msgspec.to_builtins(change) for change in changes])
+    try:
+        findings = _crash(attempt) if attempt.scenario in (CRASH, MIGRATION) else _simulate(attempt, keep)
+    except Exception as error:  # such as a server that cannot be imported
+        findings = [repr(error)]
+    finding = findings[0].strip().splitlines()[-1] if findings else ""
+    pipe.send_bytes(msgspec.msgpack.encode(Run(attempt, finding, round(time.process_time(), 2), dict(+probes.hits))))
+
+
+def _simulate(attempt: Attempt, keep: Path) -> Sequence[str]:
+    from tracegen.swarm.trial import try_seed  # imports the server
+
+    scenario = scenarios.find(attempt.scenario) if attempt.scenario else None
+    return try_seed(attempt.seed, (), keep, scenario=scenario).found
+
+
+def _crash(attempt: Attempt) -> Sequence[str]:
+    from tracegen.backend.sim.node import quiet_logs  # imports the server
+    from tracegen.crash.run import try_seed
+
+    quiet_logs()
+    gc.enable()
+    outcome = asyncio.run(try_seed(attempt.seed, attempt.scenario == MIGRATION, is_first_enough=True))
+    return [f"crash: {fault.says}" for fault in outcome.faults]

@@ -1,0 +1,123 @@
+"""Probes count, in one run of the honest server, how often each mutant would have made a difference.
+
+`a < b` and `a <= b` differ only if the two are equal, so a run in which they never are cannot catch that mutant and
+need not be made (Just, Ernst and Fraser, Efficient Mutation Analysis by Propagating and Partitioning Infected Execution
+States, 2014). A probe may count too much, but never too little.
+"""
+
+import ast
+import operator
+from collections import Counter, defaultdict
+from collections.abc import Callable, Mapping
+from typing import Final, Literal, NamedTuple, TypeVar
+
+Value = TypeVar("Value")
+Span = tuple[int, int, int | None, int | None]
+When = Literal["executed", "evaluated", "equal", "decides"]
+"""A statement is executed; an expression is evaluated; the sides of a comparison are equal; an operand of `and` or `or`
+decides its result."""
+
+ORDERINGS: Final[Mapping[type[ast.cmpop], str]] = {ast.Lt: "lt", ast.LtE: "le", ast.Gt: "gt", ast.GtE: "ge"}
+_MAY_HAVE_EFFECTS: Final = (ast.Call, ast.Await, ast.NamedExpr, ast.Yield)
+_ALIAS: Final = "_probes"
+
+hits: Final[Counter[str]] = Counter()
+"""How often each probe of this process has been hit, by its name."""
+
+
+class Probe(NamedTuple):
+    """A statement or expression, and when its mutant makes a difference."""
+
+    span: Span
+    when: When
+
+
+def span_of(node: ast.expr | ast.stmt) -> Span:
+    """The lines and columns at which it begins and ends."""
+    return node.lineno, node.col_offset, node.end_lineno, node.end_col_offset
+
+
+def with_probes(source: str, probes: Mapping[str, Probe]) -> str:
+    """A module that does the same as this one, and counts the hits of these probes under their names."""
+    tree = _Inserter(probes).visit(ast.parse(source))
+    at = next(at for at, statement in enumerate(tree.body) if not isinstance(statement, ast.Expr | ast.ImportFrom))
+    tree.body.insert(at, ast.Import([ast.alias(__name__, _ALIAS)]))
+    return ast.unparse(ast.fix_missing_locations(tree))
+
+
+class _Inserter(ast.NodeTransformer):
+    """Wraps nodes in calls of the functions below."""
+
+    def __init__(self, probes: Mapping[str, Probe]) -> None:
+        self._names: defaultdict[Probe, list[str]] = defaultdict(list)
+        for name, probe in probes.items():
+            self._names[probe].append(name)
+
+    def visit(self, node: ast.AST) -> ast.AST | list[ast.stmt]:
+        if isinstance(node, ast.stmt):
+            self.generic_visit(node)
+            names = self._names[Probe(span_of(node), "executed")]
+            return [*(ast.Expr(_call(count, name, ast.Constant(None))) for name in names), node]
+        return self._expression(node) if isinstance(node, ast.expr) else self.generic_visit(node)
+
+    def _expression(self, node: ast.expr) -> ast.expr:
+        if isinstance(node, ast.BoolOp):
+            node.values = [self._operand(node, at) for at in range(len(node.values))]
+        else:
+            self.generic_visit(node)
+        probed = node
+        if isinstance(node, ast.Compare):
+            for name in self._names[Probe(span_of(node), "equal")]:
+                probed = _call(compare, name, ast.Constant(ORDERINGS[type(node.ops[0])]), node.left, *node.comparators)
+        for name in self._names[Probe(span_of(node), "evaluated")]:
+            probed = _call(count, name, probed)
+        return probed
+
+    def _operand(self, whole: ast.BoolOp, at: int) -> ast.expr:
+        """The later operands must not have their probes yet."""
+        neutral = ast.Constant(isinstance(whole.op, ast.And))
+        rest: ast.expr = ast.BoolOp(whole.op, [neutral, *whole.values[at + 1 :]])
+        is_last = at == len(whole.values) - 1
+        if any(isinstance(node, _MAY_HAVE_EFFECTS) for node in ast.walk(rest)):
+            rest = neutral
+        later = ast.parse(f"lambda: {ast.unparse(rest)}", mode="eval").body
+        names = self._names[Probe(span_of(whole.values[at]), "decides")]
+        probed = self._expression(whole.values[at])
+        for name in names:
+            probed = _call(differ, name, probed, neutral) if is_last else _call(decide, name, probed, neutral, later)
+        return probed
+
+
+def _call(function: Callable[..., object], name: str, *arguments: ast.expr) -> ast.expr:
+    return ast.Call(ast.Attribute(ast.Name(_ALIAS), function.__name__), [ast.Constant(name), *arguments], [])
+
+
+# -- called by modules that have probes
+
+
+def count(name: str, value: Value) -> Value:
+    """Always a hit."""
+    hits[name] += 1
+    return value
+
+
+def compare(name: str, ordering: str, left: object, right: object) -> object:
+    """A hit if the sides are equal."""
+    hits[name] += left == right
+    return getattr(operator, ordering)(left, right)
+
+
+def differ(name: str, value: Value, neutral: bool) -> Value:
+    """A hit unless this last operand is the constant that replaces it."""
+    hits[name] += value is not neutral
+    return value
+
+
+def decide(name: str, value: Value, neutral: bool, rest: Callable[[], object]) -> Value:
+    """A hit if this operand ends the evaluation, and the later ones would not have given the same result."""
+    if bool(value) != neutral:
+        try:
+            hits[name] += rest() is not value
+        except Exception:  # the operand guards the later ones
+            hits[name] += 1
+    return value
