@@ -73,6 +73,25 @@ def test_a_client_that_writes_through_learns_that_the_archive_refuses_its_object
             assert nodes.ask("n1", "PUT", "/bucket/public", b"kept").status == 503
 
 
+def test_a_repeated_completion_waits_for_the_archive_even_if_its_upload_is_gone(tmp_path: Path) -> None:
+    with moto_server.running() as moto:
+        nodes = tiered(moto, tmp_path, 1, mode="write_through")
+        with running(nodes):
+            assert nodes.ask("n1", "PUT", "/bucket").status == 200
+            begun = nodes.ask("n1", "POST", "/bucket/key?uploads", b"").body.decode()
+            upload = "/bucket/key?uploadId=" + begun.partition("<UploadId>")[2].partition("<")[0]
+            etag = nodes.ask("n1", "PUT", f"{upload}&partNumber=1", b"part").headers["etag"]
+            part = f"<Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>"
+            document = f"<CompleteMultipartUpload>{part}</CompleteMultipartUpload>".encode()
+            moto.trouble = lambda _: "refuse"
+            assert nodes.ask("n1", "POST", upload, document).status == 503
+            assert nodes.ask("n1", "DELETE", upload).status == 204
+            assert nodes.ask("n1", "POST", upload, document).status == 503
+            moto.trouble = lambda _: None
+            until(lambda: nodes.ask("n1", "POST", upload, document).status == 200, "it is never acknowledged")
+            assert body_in_archive(moto, nodes, "bucket/key") == b"part"
+
+
 def test_a_key_that_no_archive_takes_is_refused_when_it_is_written(tmp_path: Path) -> None:
     """Row A5: the client gets an error at once, because the object could never be shipped."""
     with moto_server.running() as moto:

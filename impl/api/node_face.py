@@ -181,6 +181,9 @@ class ObjectNode(Node, Protocol):
         versioned: bool = False,
     ) -> Written: ...
     async def mark(self, path: str, *, condition: Condition, write_id: str | None, versioned: bool) -> Written: ...
+    async def await_archive(self, path: str, head: Head) -> None:
+        """Before a retry is answered from `head.recent`: with write-through, wait as the write did."""
+
     async def amend(
         self, path: str, *, condition: Condition, write_id: str | None, version: int, attributes: Attributes
     ) -> Written: ...

@@ -215,6 +215,14 @@ class Node:
         )
         return await self._change(path, change)
 
+    async def await_archive(self, path: str, head: Head) -> None:
+        """Call this before answering a retry from `head.recent`: with write-through, it waits as the write did.
+
+        Raises OutcomeUnknown, NotArchived.
+        """
+        if self._tiering is not None:
+            await self._tiering.through_again(path, head)
+
     async def _bring_back(self, path: str, change: Change) -> Change:
         """Before a new version is written, bring back the current body if only the archive may hold it.
 

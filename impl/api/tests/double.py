@@ -178,6 +178,9 @@ class NodeDouble:
         write_id = write_id or self._token()
         return self._change(path, Change("mark", write_id, condition, updated_at_ms=NOW_MS, versioned=versioned))
 
+    async def await_archive(self, path: str, head: Head) -> None:
+        """There is no archive."""
+
     async def amend(
         self, path: str, *, condition: Condition, write_id: str | None, version: int, attributes: Attributes
     ) -> Written:

@@ -4,7 +4,7 @@ A node without an archive has none of this.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -118,7 +118,7 @@ class Tiering(Collector):
         self._store = store
         self._parts = parts
         self._locate = locate
-        self._waiting: set[asyncio.Task[None]] = set()
+        self._waiting: set[asyncio.Task[object]] = set()
 
     @property
     def collectors(self) -> tuple[Collector, ...]:
@@ -205,7 +205,15 @@ class Tiering(Collector):
         if chosen.outcome not in ("applied", "replayed") and not is_again:
             return
         known = Known(head, chosen.ballot, chosen.event, began_s)
-        shipping = asyncio.get_running_loop().create_task(self._shipper.through(path, known))
+        await self._await_shipment(path, head, self._shipper.through(path, known))
+
+    async def through_again(self, path: str, head: Head) -> None:
+        """Like `through`, for a retry that is answered from a head that was read."""
+        if self._settings.mode_of(path) == "write_through":
+            await self._await_shipment(path, head, self._shipper.ship(path))
+
+    async def _await_shipment(self, path: str, head: Head, shipment: Coroutine[None, None, object]) -> None:
+        shipping = asyncio.get_running_loop().create_task(shipment)
         self._waiting.add(shipping)
         shipping.add_done_callback(self._ended)
         try:
@@ -230,7 +238,7 @@ class Tiering(Collector):
         except AmberioError:
             return False
 
-    def _ended(self, task: asyncio.Task[None]) -> None:
+    def _ended(self, task: asyncio.Task[object]) -> None:
         self._waiting.discard(task)
         if not task.cancelled():
             task.exception()  # mark it as retrieved: the caller got it, and the archivist retries

@@ -218,7 +218,8 @@ class Multipart:
         head = await self._node.head(call.path)
         for applied in head.recent if head is not None else ():
             known, _, answered = applied.write_id.partition(_ANSWERED)
-            if known == write_id:
+            if known == write_id and head is not None:
+                await self._node.await_archive(call.path, head)
                 await self._buckets.guard.settle(call.found, call.path, applied, call.request.request_id)
                 return self._completed(call, applied, _checksum_in(answered))
         raise NoSuchUpload(UploadId=call.arguments["uploadId"][:200])
