@@ -185,6 +185,7 @@ def test_a_bucket_that_was_there_before_the_cluster_is_taken_over_page_by_page(m
         assert not any(
             request.startswith("GET") and "044" not in request and "list" not in request for request in moto.seen
         )
+        assert nodes.ask("n1", "POST", "/_/api/v1/archive/blobs/old-bucket/001", b"").status == 200, "it is there"
         listed = nodes.ask("n3", "GET", "/old-bucket?list-type=2")
         assert listed.status == 200 and listed.body.count(b"<Key>") == 46
         assert nodes.ask("n1", "GET", blob("old-bucket/042")).body == b"newer"

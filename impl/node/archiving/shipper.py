@@ -154,6 +154,8 @@ class Shipper:
                 known = await self._reader.known(path)
             if known.head is None:
                 return Shipped(0, "")
+            if known.head.is_imported:  # its body is there, and nowhere else
+                return Shipped(known.head.generation, "")
             looked = await self._look(path, known, known.head)
             known = None
             if looked is None:
