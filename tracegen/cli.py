@@ -37,7 +37,7 @@ from tracegen.progress import Progress
 from tracegen.report import RunReport
 from tracegen.scenario import Scenario
 from tracegen.schedule import plan
-from tracegen.seeds import parse_seeds
+from tracegen.seeds import parse_seeds, read_seeds
 from tracegen.shrink.command import shrink_command
 from tracegen.soak.command import rejudge_command, replay_command, soak_command
 from tracegen.swarm.command import sim_command
@@ -155,6 +155,9 @@ def mutants(
     together: Annotated[
         bool, typer.Option("--together", help="With sim: mutants share runs; faster for many, but may miss some.")
     ] = False,
+    ranked: Annotated[
+        Path | None, typer.Option(help="With sim: also count the runs needed with the seeds of `tracegen sim --rank`.")
+    ] = None,
     auto: Annotated[
         bool, typer.Option("--auto", help="Generate mutants from the server's source; simulate until each is caught.")
     ] = False,
@@ -195,9 +198,10 @@ def mutants(
         check_backend(backend)
         chosen = [*(only or ()), *map(str, patch or ())]
         if backend == "sim":
-            raise typer.Exit(
-                hunt_mutants(chosen, parse_seeds(seeds or "1..200"), jobs, runs, as_json, together=together)
-            )
+            drawn, best = parse_seeds(seeds or "1..200"), read_seeds(ranked) if ranked else ()
+            raise typer.Exit(hunt_mutants(chosen, drawn, jobs, runs, as_json, together=together, ranked=best))
+        if ranked:
+            raise HarnessError("--ranked is for the simulator; add --backend sim")
         for name in chosen:
             catalogue.changes_of([name])
         honest = parse_seeds(seeds or ("" if chosen else "1..8"))

@@ -15,6 +15,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 from checker.terminal import Terminal, echo, echo_json
 from tracegen.checking import ACCEPTED, REFUSED, UNCHECKED, verify
 from tracegen.errors import HarnessError
+from tracegen.guide.ranking import features, ranked
 from tracegen.guide.swarm import try_guided
 from tracegen.mutants.option import Broken
 from tracegen.places import RunPlaces
@@ -33,7 +34,7 @@ SHRUNK_MAX: Final = 3
 
 
 def sim_command(
-    seeds: Annotated[str, typer.Option(help="Which seeds: 7, or 1..2000.")] = "1..200",
+    seeds: Annotated[str, typer.Option(help="Which seeds: 7, 1..2000, or @FILE.")] = "1..200",
     jobs: Annotated[int | None, typer.Option(min=1, max=256, help="Processes.", show_default="one a core")] = None,
     cluster: Annotated[
         str | None,
@@ -52,6 +53,9 @@ def sim_command(
         bool,
         typer.Option("--guided", help="Vary the scenarios that reach what is new, instead of drawing each afresh."),
     ] = False,
+    rank: Annotated[
+        Path | None, typer.Option(help="Write the seeds that cover most of the spec to this file, best first.")
+    ] = None,
     shrink: Annotated[
         bool,
         typer.Option(help="Make the first failing runs small: a scenario file that still fails, in their directory."),
@@ -74,12 +78,15 @@ def sim_command(
              tracegen sim --seeds 1..100000 --cluster tcp://10.0.0.5:8786
              tracegen sim --seeds 1..50 --mutant quorum-of-one
              tracegen sim --seeds 1..2000 --guided
+             tracegen sim --seeds 1..2000 --rank best.txt && tracegen sim --seeds @best.txt
     """
     console = Terminal(stderr=as_json, markup=False)
     try:
         chosen = parse_seeds(seeds)
+        if rank and (guided or mutant):
+            raise HarnessError("--rank is for drawn seeds and the honest server; omit --guided and --mutant")
         outcomes = _outcomes(chosen, tuple(mutant or ()), keep, jobs, tlc_every, cluster, is_guided=guided)
-        tally = _swarm(outcomes, len(chosen), tlc_every, console)
+        tally = _swarm(_ranking(outcomes, rank) if rank else outcomes, len(chosen), tlc_every, console)
         if shrink:
             _make_small(tally, console)
     except HarnessError as error:
@@ -106,6 +113,20 @@ def _outcomes(
     used_jobs = min(jobs or os.cpu_count() or 1, len(seeds))
     trying = try_guided if is_guided else try_seeds
     return trying(seeds, mutants, keep, used_jobs, tlc_every, cluster)
+
+
+def _ranking(outcomes: Iterator[Outcome], file: Path) -> Iterator[Outcome]:
+    """Pass the outcomes on, and then write the best seeds of those that passed."""
+    try:
+        file.open("a").close()  # fail now, and not after hours
+    except OSError as error:
+        raise HarnessError(f"--rank is {file}, which cannot be written: {error.strerror}") from None
+    runs = {}
+    for outcome in outcomes:
+        if not outcome.found:
+            runs[outcome.seed] = features(outcome.reached, outcome.bit)
+        yield outcome
+    file.write_text("".join(f"{seed}\n" for seed in ranked(runs)))
 
 
 def _swarm(outcomes: Iterator[Outcome], count: int, tlc_every: int, console: Console) -> Tally:

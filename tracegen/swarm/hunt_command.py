@@ -1,6 +1,6 @@
 """`tracegen mutants --backend sim`: how soon each mutant is found, and whether the honest server is accused."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -20,11 +20,21 @@ HONEST: Final = "honest"
 
 
 def hunt_mutants(
-    only: Sequence[str], seeds: Sequence[int], jobs: int, runs: Path, as_json: bool, *, together: bool = False
+    only: Sequence[str],
+    seeds: Sequence[int],
+    jobs: int,
+    runs: Path,
+    as_json: bool,
+    *,
+    together: bool = False,
+    ranked: Sequence[int] = (),
 ) -> int:
-    """Hunt these mutants, or all and then the honest server. Returns the exit code. Raises HarnessError."""
+    """Hunt these mutants, or all and then the honest server. Returns the exit code. Raises HarnessError.
+
+    With `ranked` seeds (`guide/ranking.py`), each mutant is hunted with those, too, for comparison.
+    """
     # imported here, as it loads the server's code, which users of real processes do not need
-    from tracegen.swarm.hunt import hunt_all, hunt_together, shipped
+    from tracegen.swarm.hunt import hunt, hunt_all, hunt_together, shipped
     from tracegen.swarm.pool import try_seeds
 
     console = Terminal(stderr=as_json, markup=False)
@@ -38,6 +48,10 @@ def hunt_mutants(
             progress.notify(f"{len(hunts)} of {len(names)}, {done.mutant} last")
             if done.seed is None:
                 console.print(f"{done.mutant} ESCAPED {done.tried} runs: nobody missed that {done.breaks}")
+        progress.notify("the same with ranked seeds")
+        own = runs / "ranked"
+        again = hunt_together(names, ranked, own) if together else (hunt(name, ranked, own) for name in names)
+        guided = {each.mutant: each for each in again} if ranked else {}
         progress.label = HONEST
         accused = []
         honest = () if only else seeds
@@ -50,9 +64,9 @@ def hunt_mutants(
     crashes = [f"{each.mutant}, {crash}" for each in hunts for crash in each.crashes]
     crashes += [f"{HONEST}, seed {outcome.seed}: {outcome.found[0]}" for outcome in accused if outcome.is_crash]
     if as_json:
-        result = {"mutants": hunts, "honest": {"seeds": len(honest), "accused": accused}}
-        echo_json(result)
-    console.print(_table(hunts))
+        of_honest = {"seeds": len(honest), "accused": accused}
+        echo_json({"mutants": hunts, "ranked": list(guided.values()), "honest": of_honest})
+    console.print(_table(hunts, guided))
     found = [each for each in hunts if each.seed is not None]
     soon = sum(each.tried <= SOON_SEEDS for each in found)
     by_scenarios = sum(bool(each.scenario) for each in found)
@@ -73,15 +87,18 @@ def hunt_mutants(
     return UNCHECKED if crashes else ACCEPTED
 
 
-def _table(hunts: Sequence["Hunt"]) -> Table:
+def _table(hunts: Sequence["Hunt"], guided: Mapping[str, "Hunt"]) -> Table:
     table = Table(box=None, pad_edge=False)
     for title in ("mutant", "found by"):
         table.add_column(title)
-    for title in ("event", "events", "runs", "seconds"):
+    for title in ("event", "events", "runs", *(("ranked",) if guided else ()), "seconds"):
         table.add_column(title, justify="right")
     table.add_column("scenario")
     for each in hunts:
         by = ", ".join(each.by) if each.seed is not None else "NOBODY"
         at = str(each.first_refused or "")
-        table.add_row(each.mutant, by, at, f"{each.events:,}", str(each.tried), f"{each.seconds:.1f}", each.scenario)
+        runs = [str(each.tried)]
+        if ranked := guided.get(each.mutant):
+            runs.append(f"> {ranked.tried}" if ranked.seed is None else str(ranked.tried))
+        table.add_row(each.mutant, by, at, f"{each.events:,}", *runs, f"{each.seconds:.1f}", each.scenario)
     return table
