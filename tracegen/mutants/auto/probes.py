@@ -39,7 +39,8 @@ def span_of(node: ast.expr | ast.stmt) -> Span:
 
 def with_probes(source: str, probes: Mapping[str, Probe]) -> str:
     """A module that does the same as this one, and counts the hits of these probes under their names."""
-    tree = _Inserter(probes).visit(ast.parse(source))
+    tree = ast.parse(source)
+    _Inserter(probes).visit(tree)
     at = next(at for at, statement in enumerate(tree.body) if not isinstance(statement, ast.Expr | ast.ImportFrom))
     tree.body.insert(at, ast.Import([ast.alias(__name__, _ALIAS)]))
     return ast.unparse(ast.fix_missing_locations(tree))

@@ -10,7 +10,7 @@ import random
 import re
 from collections.abc import AsyncIterator, Sequence
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 from urllib.parse import quote
 
 import msgspec
@@ -37,6 +37,24 @@ class _Written(msgspec.Struct):
     etag: str | None
     version: str
     blob_id: str
+
+
+class _Reused(NamedTuple):
+    method: str
+    query: str = ""
+    body: bytes | None = None
+    content_type: str = "text/plain"
+
+
+_PUT: Final = _Reused("PUT", body=b"one")
+_DELETE: Final = _Reused("DELETE")
+_MARK: Final = _Reused("DELETE", "?versioned=true")
+_REUSED: Final = (
+    (_PUT, (_PUT._replace(body=b"two"), _PUT._replace(content_type="text/html"), _DELETE, _MARK)),
+    (_DELETE, (_PUT, _Reused("DELETE", "?version=1"))),
+    (_MARK, (_PUT, _DELETE)),
+)
+"""Writes of one path, each with others that must not be mistaken for its retry."""
 
 
 async def talk(shared: Shared) -> list[str]:
@@ -92,6 +110,31 @@ async def _natively(shared: Shared, one: Connection, other: Connection) -> Async
             yield f"version {written.version} of {path} is {found.body!r} with blob id {blob_id}, not {written.blob_id}"
 
 
+async def _reuse_write_ids(shared: Shared, one: Connection, other: Connection) -> AsyncIterator[str]:
+    """A retry gets the first answer again; any other write under the same id is refused.
+
+    This is part of runs with S3 clients: in the others, every traced write must be in the history.
+    """
+    target = f"/_/api/v1/blobs/talk-{shared.seed}"
+
+    async def send(connection: Connection, write: _Reused, write_id: int) -> Answer:
+        headers = (("x-amberio-write-id", f"s{shared.seed}-reused-{write_id}"), ("content-type", write.content_type))
+        return await _ask(shared, connection, write.method, target + write.query, headers, write.body)
+
+    for write_id, (write, impostors) in enumerate(_REUSED):
+        first, again = await send(one, write, write_id), await send(other, write, write_id)
+        if first.status >= 300 or again.status >= 300 or _substance(first) != _substance(again):
+            yield f"{write} was answered with {first.body[:200]!r}, and its retry with {again.body[:200]!r}"
+        for impostor in impostors:
+            if (status := (await send(other, impostor, write_id)).status) != 409:
+                yield f"{impostor} under the write id of {write} was answered with {status}, not 409"
+
+
+def _substance(answer: Answer) -> list[object]:
+    fields = msgspec.json.decode(answer.body, type=dict[str, object])
+    return [fields.get(name) for name in ("generation", "etag", "size_bytes", "version")]
+
+
 async def _put_version(shared: Shared, connection: Connection, node: str, path: str, body: bytes) -> _Written:
     clock = shared.recorder.clock.now_us
     client, begun_us = CLIENT + body.decode(), clock()
@@ -143,6 +186,7 @@ async def _in_s3(shared: Shared, one: Connection, other: Connection) -> AsyncIte
         _list_on_after_a_deleted_key(shared, one, bucket),
         _tag_beside_a_write(shared, one, other, bucket),
         _delete_a_bucket_of_markers(shared, one, f"{bucket}-markers"),
+        _reuse_write_ids(shared, one, other),
     )
     for exchange in exchanges:
         async for line in exchange:
