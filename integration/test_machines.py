@@ -34,6 +34,7 @@ ELSEWHERE: Final = (
     "null-version-in-place",
     "parts-page-of-several-disks",
     "registers-with-parts",
+    "replay-window-one-too-long",
     "reserve-lent",
     "same-size-same-body",
     "scan-disks-in-service",

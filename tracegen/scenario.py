@@ -80,6 +80,8 @@ class ClusterShape:
       them; 0: they are kept.
     - `limits`: with "small", the seed scales pages, queues, parts and memory down (`backend/sim/small_limits.py`), and
       clients send and take bodies slowly, or hang up midway. Only in the simulator.
+    - `racks`: the nodes are dealt to this many racks in turn; 0: each has its own.
+    - `drill`: "failure_detector" ends the run with that drill (`backend/sim/detector_drill.py`). Only in the simulator.
     """
 
     nodes: int = 3
@@ -91,6 +93,12 @@ class ClusterShape:
     tombstone_grace_s: float = 0.0
     slots: int = 0
     limits: str = "usual"
+    racks: int = 0
+    drill: str = "none"
+
+    def rack_of(self, node: str) -> str:
+        """A rack has the name of its first node."""
+        return self.node_ids[self.node_ids.index(node) % (self.racks or self.nodes)]
 
     @property
     def parts_every_s(self) -> float:
@@ -340,9 +348,23 @@ def _cluster(reader: TableReader) -> ClusterShape:
     tombstone_grace_s = reader.number("tombstone_grace_s", ClusterShape().tombstone_grace_s, 0.0, 3600.0)
     slots = reader.integer("slots", 0, 0, SLOTS_MAX)
     limits = reader.choice("limits", "usual", ("usual", "small"))
+    racks = reader.integer("racks", 0, 0, NODES_MAX)
+    drill = reader.choice("drill", "none", ("none", "failure_detector"))
+    if drill != "none" and nodes < 3:
+        reader.fault("drill", f"is {drill}", f"there are {nodes} nodes: use at least 3")
     reader.finish()
     return ClusterShape(
-        nodes, factor, least, heal_every_s, disks_per_node, parts_grace_s, tombstone_grace_s, slots, limits
+        nodes,
+        factor,
+        least,
+        heal_every_s,
+        disks_per_node,
+        parts_grace_s,
+        tombstone_grace_s,
+        slots,
+        limits,
+        racks,
+        drill,
     )
 
 

@@ -43,7 +43,8 @@ def can_do(backend: str, scenario: Scenario) -> bool:
 
 def _lacking(backend: str, scenario: Scenario) -> list[str]:
     faults = sorted({fault.nemesis for fault in scenario.faults} & CANNOT[backend])
-    return [*faults, "small limits"] if scenario.cluster.limits == "small" and backend != "sim" else faults
+    simulated = {"small limits": scenario.cluster.limits == "small", "a drill": scenario.cluster.drill != "none"}
+    return [*faults, *(what for what, is_used in simulated.items() if is_used and backend != "sim")]
 
 
 async def carry_out_on(

@@ -77,6 +77,7 @@ class Lister:
     ) -> None:
         self._node_id = topology.node_id
         self._nodes = tuple(topology.nodes)
+        self._replica_sets = {frozenset(group.nodes) for group in topology.groups}
         self._locate = topology.locate
         self._store = store
         self._peers = peers
@@ -165,9 +166,8 @@ class Lister:
         return node, _Answer(dict(rows.registers), rows.deletions, until, scan.with_tombstones, rows.event)
 
     def _suffices(self, answers: dict[str, _Answer]) -> bool:
-        """Has a quorum of every replica set answered? At worst, all nodes that are missing are in the same set."""
-        missing = len(self._nodes) - len(answers)
-        return len(self._locate("")[1].nodes) - missing >= self._quorum
+        """Has a quorum of every replica set answered? Many nodes may be missing, if they share none: a whole rack."""
+        return min(len(nodes & answers.keys()) for nodes in self._replica_sets) >= self._quorum
 
     @property
     def _quorum(self) -> int:

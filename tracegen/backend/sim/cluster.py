@@ -22,6 +22,7 @@ from tracegen.backend.face import Crossing, NodeState
 from tracegen.backend.sim.archive import SimBucket
 from tracegen.backend.sim.audit import audit, rotten_rows, unstored
 from tracegen.backend.sim.connection import SimConnection
+from tracegen.backend.sim.detector_drill import DetectorDrill
 from tracegen.backend.sim.disks import SimDisks
 from tracegen.backend.sim.loop import Owner, SimLoop
 from tracegen.backend.sim.network import SimNetwork, Way
@@ -117,6 +118,7 @@ class SimCluster:
         self.network = SimNetwork(loop, shape.node_ids, chance, LATENCY_S, BYTES_PER_S, secret)
         self._places = places
         self._names = shape.node_ids
+        self._has_drill = shape.drill == "failure_detector"
         self._problems: list[str] = []
         self._paths: dict[str, None] = {}
         limits = draw_limits(random.Random(f"{seed}/limits"), shape)
@@ -226,6 +228,9 @@ class SimCluster:
 
     async def stop(self) -> list[str]:
         self._problems += await self._rest.reached()
+        views = {name: inside.running.liveness for name, node in self._nodes.items() if (inside := node.inside())}
+        if self._has_drill and len(views) == len(self._nodes):
+            self._problems += await DetectorDrill(self, views).run()
         for node in self._nodes.values():
             if node.owner is not None and node.owner.is_paused:
                 self.resume(node.name)

@@ -50,7 +50,9 @@ def settings_of(
 ) -> Settings:
     """The settings that all nodes share. Without `traces`, they write none."""
     nodes = tuple(
-        NodeSettings(name, Address(name, 1), Address(name, 1), name, _disks_of(disks / name, shape.disks_per_node))
+        NodeSettings(
+            name, Address(name, 1), Address(name, 1), shape.rack_of(name), _disks_of(disks / name, shape.disks_per_node)
+        )
         for name in shape.node_ids
     )
     return Settings(
@@ -72,7 +74,7 @@ def settings_of(
 @functools.cache
 def cluster_table(shape: ClusterShape) -> ClusterTable:
     """The cluster's configuration, which is the same for all runs of one shape."""
-    sites = tuple(Site(name, name) for name in shape.node_ids)
+    sites = tuple(Site(name, shape.rack_of(name)) for name in shape.node_ids)
     wanted = Wanted("sim", sites, shape.factor, shape.min_write_replicas, shape.slots or SLOTS)
     return ClusterTable("simulated", wanted, place(sites, shape.factor, shape.slots or SLOTS))
 

@@ -54,6 +54,7 @@ def node_config(
             "node_id": site.node,
             "bind_addr": f"{site.bind_host or site.host}:{site.port}",
             "advertise_addr": site.address,
+            "rack": shape.rack_of(site.node),
             "disks": [{"path": path} for path in site.disks],
         }
         for site in sites
