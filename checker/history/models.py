@@ -1,24 +1,20 @@
 """History models: what clients' histories are judged against. A manifest's `history` names one.
 
-A model is a function from a `Recorded` run to a `Judgement`. Two are built in; `FILE.py:FUNCTION` names any other.
+It is `generations`, a model of `checker.consistency`, or `FILE.py:FUNCTION`: a function from a `Recorded` run to a
+`Judgement`, which can compare the history with the traces.
 """
 
-import math
 import runpy
-from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, Literal
 
-import msgspec
-
-from checker import history
-from checker.consistency.register import Access, contradiction
+from checker import consistency, history
+from checker.consistency.catalog import model_names
 from checker.errors import CannotCheck
 from checker.load import Traces
 from checker.manifest import Manifest
-from checker.operations import HISTORY, read_history, read_operations
+from checker.operations import HISTORY, read_operations
 from checker.run_file import RunFile, contradictions
 from checker.verdict import HistoryFault
 
@@ -42,20 +38,6 @@ class Judgement:
     notes: Sequence[str] = ()
 
 
-class RegisterOperation(msgspec.Struct, frozen=True):
-    """A line of a register's history. `value` is None if a read found nothing, `return_us` if there was no answer."""
-
-    key: str
-    kind: Literal["read", "write"]
-    value: str | int | None
-    invoke_us: int
-    return_us: int | None
-
-    def __post_init__(self) -> None:
-        if self.return_us is not None and self.return_us < self.invoke_us:
-            raise ValueError("it returned before it was invoked")
-
-
 def generations(recorded: Recorded) -> Judgement:
     """A bucket of objects with conditions, versions, copies and lists, whose answers carry generations."""
     operations, answers = read_operations(recorded.directory), recorded.manifest.answers
@@ -66,43 +48,30 @@ def generations(recorded: Recorded) -> Judgement:
     )
 
 
-def register(recorded: Recorded) -> Judgement:
-    """A linearizable register for each key, whose answers carry only values."""
-    file = recorded.directory / HISTORY
-    by_key: defaultdict[str, list[Access]] = defaultdict(list)
-    written: set[tuple[str, object]] = set()
-    for number, operation in enumerate(read_history(recorded.directory, RegisterOperation), 1):
-        key, value, is_write = operation.key, operation.value, operation.kind == "write"
-        if is_write:
-            if value is None or (key, value) in written:
-                raise CannotCheck(f"{file}:{number}: writes {value!r} to {key}; give each write a value of its own")
-            written.add((key, value))
-        elif operation.return_us is None:
-            continue
-        ended = math.inf if operation.return_us is None else operation.return_us
-        about = f"the {operation.kind} of {value!r} in line {number}"
-        by_key[key].append(Access(is_write, value, operation.invoke_us, ended, about))
-    if not by_key:
-        raise CannotCheck(f"{file} has no operation to judge")
+def black_box(name: str, recorded: Recorded) -> Judgement:
+    """Judge by a model of `checker.consistency`. Raises CannotCheck if it leaves the history undecided."""
+    verdict = consistency.judge(consistency.find_model(name), consistency.read_history(recorded.directory))
+    if verdict.status == "undecided":
+        raise CannotCheck(f"{recorded.directory / HISTORY}: {'; '.join(verdict.reasons)}")
     faults = []
-    for key, accesses in sorted(by_key.items()):
-        if found := contradiction(accesses):
-            named = ", ".join(str(access.about or "the empty register at the start") for access in found)
-            faults.append(HistoryFault(key=key, rule="linearizable", text=f"no order explains {named}"))
-    return Judgement(faults)
-
-
-BUILT_IN: Final[dict[str, Callable[[Recorded], Judgement]]] = {"generations": generations, "register": register}
+    for anomaly in verdict.anomalies:
+        text = "\n".join([anomaly.explanation, *map(str, anomaly.witness)])
+        faults.append(HistoryFault(key=anomaly.key, rule=anomaly.name, text=text))
+    return Judgement(faults, notes=verdict.reasons)
 
 
 def judge(name: str, recorded: Recorded) -> Judgement:
     """Judge a run by the model of this name. Raises CannotCheck if there is none, or if it fails."""
-    if name in BUILT_IN:
-        return BUILT_IN[name](recorded)
+    if name == "generations":
+        return generations(recorded)
+    if name in model_names():
+        return black_box(name, recorded)
+    if name.endswith(".py"):
+        return black_box(str(recorded.manifest.path.parent / name), recorded)
     where = f"{recorded.manifest.path}: history is {name!r}"
     file, _, function = name.rpartition(":")
     if not file.endswith(".py"):
-        raise CannotCheck(f"{where}; use {', '.join(BUILT_IN)} or FILE.py:FUNCTION")
+        raise CannotCheck(f"{where}; use generations, {', '.join(model_names())}, FILE.py or FILE.py:FUNCTION")
     try:
         judgement = runpy.run_path(str(recorded.manifest.path.parent / file))[function](recorded)
     except CannotCheck:

@@ -1,6 +1,5 @@
 """A manifest chooses the model that judges clients' histories: a built-in one, or its own."""
 
-import json
 from pathlib import Path
 
 import pytest
@@ -8,6 +7,7 @@ from typer.testing import CliRunner
 
 from checker import manifest as manifests
 from checker.cli import app
+from checker.consistency import History, Operation, write_history
 from checker.errors import CannotCheck
 from checker.history.models import Judgement, Recorded, judge
 from checker.load import load
@@ -18,8 +18,11 @@ Line = tuple[str, str, int | None, int, int | None]
 FIRST: Line = ("door", "write", 1, 0, 10)
 SECOND: Line = ("door", "write", 2, 20, 30)
 OWN = """
+from checker.consistency import find_model
 from checker.history.models import Judgement
 from checker.verdict import HistoryFault
+
+MODEL = find_model("register")
 
 def refuses(recorded): return Judgement([HistoryFault(key="door", rule="fair", text="b never got its turn")])
 def crashes(recorded): return 1 / 0
@@ -30,9 +33,21 @@ def forgets(recorded): pass
 
 def record(lock: LockRun, *lines: Line) -> None:
     lock.turns(1)
-    names = ("key", "kind", "value", "invoke_us", "return_us")
-    text = "".join(json.dumps(dict(zip(names, line, strict=True))) + "\n" for line in lines)
-    (lock.write() / "history.ndjson").write_text(text)
+    operations = [
+        Operation(
+            id=number,
+            client="c",
+            key=key,
+            function=function,
+            argument=value if function == "write" else None,
+            result=value,
+            outcome="ok",
+            invoke_us=invoke_us,
+            return_us=return_us,
+        )
+        for number, (key, function, value, invoke_us, return_us) in enumerate(lines, 1)
+    ]
+    write_history(History(operations), lock.write() / "history.ndjson")
     lock.manifest.with_name("own.py").write_text(OWN)
 
 
@@ -42,31 +57,21 @@ def judged(lock: LockRun, model: str, *lines: Line) -> Judgement:
     return judge(model, Recorded(lock.path, manifest, load(lock.path, manifest), RunFile()))
 
 
-@pytest.mark.parametrize(
-    "lines",
-    [
-        pytest.param([SECOND, ("door", "read", 1, 25, 50)], id="concurrent read"),
-        pytest.param([("door", "write", 2, 20, None), ("door", "read", 1, 40, 50)], id="unanswered write"),
-        pytest.param([("door", "read", None, 40, None)], id="unanswered read"),
-        pytest.param([("gate", "read", None, 40, 50)], id="another key"),
-    ],
-)
-def test_a_linearizable_register_is_accepted(lock: LockRun, lines: list[Line]) -> None:
-    assert not judged(lock, "register", FIRST, *lines).faults
+@pytest.mark.parametrize("model", ["register", "own.py"])
+def test_a_linearizable_register_is_accepted(lock: LockRun, model: str) -> None:
+    assert not judged(lock, model, FIRST, SECOND, ("door", "read", 1, 25, 50)).faults
 
 
-def test_a_stale_read_of_a_register_is_named_by_its_line(lock: LockRun) -> None:
+def test_a_stale_read_of_a_register_is_named_by_its_id(lock: LockRun) -> None:
     (fault,) = judged(lock, "register", FIRST, SECOND, ("door", "read", 1, 40, 50)).faults
-    assert fault.key == "door" and "the read of 1 in line 3" in fault.text
+    assert fault.key == "door" and "#3 read → 1" in fault.text
 
 
 @pytest.mark.parametrize(
     ("model", "lines", "reason"),
     [
-        ("register", [], "has no operation"),
-        ("register", [FIRST, FIRST], ":2: writes 1 to door"),
-        ("register", [("door", "write", 1, 10, 0)], ":1: it returned before"),
-        ("queue", [], "use generations, register or FILE.py:FUNCTION"),
+        ("register", [], "shows nothing"),
+        ("stack", [], "use generations, register, .* or FILE.py:FUNCTION"),
         ("missing.py:refuses", [], "FileNotFoundError"),
         ("own.py:crashes", [], "ZeroDivisionError"),
         ("own.py:exits", [], "SystemExit"),

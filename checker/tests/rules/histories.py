@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from checker.history.models import RegisterOperation
+from checker import consistency
 from checker.operations import Operation
 from checker.tests import test_history as plain
 from checker.tests import test_history_versions as versions
@@ -95,7 +95,9 @@ WRONG: dict[str, list[Operation]] = {
 COLLECTED = [{"event": "Collect", "path": PATH, "was_generation": 2}]
 RECORDS: dict[str, Records | RegisterRecords] = {
     **{name: Records(operations) for name, operations in WRONG.items()},
-    "a register with a value that nobody wrote": RegisterRecords([RegisterOperation("k", "read", 1, 0, 10)]),
+    "a register with a value that nobody wrote": RegisterRecords(
+        [consistency.Operation(id=1, client="c", function="read", result=1, outcome="ok", invoke_us=0, return_us=1)]
+    ),
     "a put that asked for the generation before a forgotten one": Records(
         [W1, DELETED, put("w3", 40, 50, 3, condition="generation_is", condition_generation=1)], COLLECTED
     ),

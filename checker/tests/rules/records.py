@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from checker import history
+from checker import consistency, history
 from checker.history import models
 from checker.load import TraceFile, Traces
 from checker.operations import HISTORY, Operation
@@ -48,11 +48,11 @@ class Records:
 class RegisterRecords:
     """A history for the model `register`, which needs no other record."""
 
-    operations: Sequence[models.RegisterOperation]
+    operations: Sequence[consistency.Operation]
 
     def judge_in(self, folder: Path) -> Judge:
         """Write the history to this folder."""
         folder.mkdir()
         (folder / HISTORY).write_bytes(msgspec.json.Encoder().encode_lines(self.operations))
         recorded = models.Recorded(folder, REGISTER, Traces(REGISTER, ()), RunFile())
-        return lambda: [fault.text for fault in models.register(recorded).faults]
+        return lambda: [fault.text for fault in models.judge("register", recorded).faults]
