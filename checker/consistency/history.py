@@ -16,6 +16,7 @@ from checker.errors import CannotCheck
 
 HISTORY_FILE: Final = "history.ndjson"
 VALUE_CHARACTERS_MAX: Final = 160
+STEP_CHARACTERS_MAX: Final = 60
 
 Outcome = Literal["ok", "refused", "unknown"]
 
@@ -48,6 +49,8 @@ class Operation(
         return math.inf if self.return_us is None or self.outcome == "unknown" else self.return_us
 
     def __str__(self) -> str:
+        if self.function == "txn" and self.outcome == "ok" and isinstance(self.result, list):
+            return f"#{self.id} txn " + ", ".join(brief(step, STEP_CHARACTERS_MAX) for step in self.result)
         call = f"#{self.id} {self.function}" + ("" if self.argument is None else f" {brief(self.argument)}")
         if self.outcome != "ok":
             return f"{call}: {self.outcome}" + (f" ({self.error[:VALUE_CHARACTERS_MAX]})" if self.error else "")
@@ -71,10 +74,13 @@ class History(msgspec.Struct, frozen=True):
     faults: Sequence[Fault] = ()
 
 
-def brief(value: object) -> str:
+def brief(value: object, characters_max: int = VALUE_CHARACTERS_MAX) -> str:
     """A value as JSON, without its middle if it is long."""
-    text, half = json.dumps(value, ensure_ascii=False, default=repr), VALUE_CHARACTERS_MAX // 2
-    return text if len(text) <= VALUE_CHARACTERS_MAX else f"{text[:half]} … {text[-half:]}"
+    text = json.dumps(value, ensure_ascii=False, default=repr)
+    if len(text) <= characters_max:
+        return text
+    head, tail = text[: characters_max // 2], text[-characters_max // 2 :]
+    return f"{head.rsplit(' ', 1)[0]} … {tail.split(' ', 1)[-1]}"  # half a number would mislead
 
 
 def encode_line(record: Operation | Fault) -> bytes:

@@ -11,10 +11,11 @@ from bisect import bisect_left
 from collections.abc import Hashable, Iterable, Sequence
 from itertools import pairwise
 from operator import itemgetter
-from typing import NamedTuple
+
+import msgspec
 
 
-class Access(NamedTuple):
+class Access(msgspec.Struct, frozen=True, gc=False):
     """One operation: the value that it wrote or read. `ended` is math.inf for a write that was never answered.
 
     `about` is for the caller, who gets it back in an explanation.

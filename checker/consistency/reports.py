@@ -25,7 +25,9 @@ def write_reports(verdict: Verdict, history: History, folder: Path) -> None:
     folder.mkdir(parents=True, exist_ok=True)
     (folder / VERDICT_FILE).write_bytes(msgspec.json.format(msgspec.json.encode(verdict), indent=1))
     (folder / JUNIT_FILE).write_bytes(as_junit(verdict))
-    (folder / REPORT_FILE).write_text(as_html(verdict, history, folder.resolve().name), encoding="utf-8")
+    (folder / REPORT_FILE).write_text(
+        as_html(verdict, history, "/".join(folder.resolve().parts[-2:])), encoding="utf-8"
+    )
 
 
 def as_text(verdict: Verdict, faults: Sequence[Fault] = ()) -> str:

@@ -74,7 +74,7 @@ class TimeAxis:
     def ticks_us(self, wanted: int = 9) -> list[int]:
         """About `wanted` round times."""
         span_us = max(self.end_us - self.start_us, 1)
-        step_us = next((step for step in NICE_STEPS_US if span_us / step <= wanted), NICE_STEPS_US[-1])
+        step_us = next((step for step in NICE_STEPS_US if span_us / step <= wanted), span_us // wanted)
         first = -(-self.start_us // step_us)
         return [number * step_us for number in range(first, self.end_us // step_us + 1)]
 
