@@ -11,7 +11,7 @@ from tracegen.systems.calling import describe
 from tracegen.systems.cluster import SystemCluster
 from tracegen.systems.plugin import NoEffect
 
-POLL_S: Final = 0.05
+POLL_S: Final = 0.2
 T = TypeVar("T")
 
 

@@ -8,6 +8,7 @@ from tracegen.backend.proxy import HOST
 from tracegen.backend.sockets import has_socket, socket_inode
 from tracegen.backend.spawning import free_ports
 from tracegen.errors import HarnessError
+from tracegen.systems.containers import containers
 from tracegen.systems.plugin import Address, Node, System
 from tracegen.systems.processes import ProcessTree, Runner
 
@@ -32,6 +33,8 @@ def hosts_for(system: System) -> AbstractAsyncContextManager[Hosts]:
     """The machines that a system asks for."""
     if system.running_at:
         return nullcontext(_Elsewhere(system))
+    if system.image is not None:
+        return containers(system, system.image)
     return nullcontext(_ThisMachine(system))
 
 

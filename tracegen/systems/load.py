@@ -161,6 +161,7 @@ class _Session:
         try:
             if self._client is None:
                 self._client = system.client(system.cluster[self._node])
+            pending = replace(pending, node=getattr(self._client, "served_by", None) or pending.node)
             return replace(pending, outcome="ok", result=_as_json(self._client.invoke(asked)))
         except (HarnessError, NotImplementedError, NameError, ImportError):
             raise  # mistakes in the plug-in, which no fault explains

@@ -75,6 +75,9 @@ class Call:
 class Client:
     """One client, used by one thread. After an unknown outcome it is closed, and replaced by a new one."""
 
+    served_by: str | None = None
+    """A client that has chosen another node than it was given may name it here, for the history."""
+
     def invoke(self, call: Call) -> Any:
         """Carry out an operation once, without retries, and with a time-out of a second or two.
 

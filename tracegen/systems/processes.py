@@ -3,7 +3,8 @@
 import asyncio
 import os
 import signal
-from collections.abc import Mapping, Sequence
+import time
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple, Protocol
@@ -15,6 +16,7 @@ from tracegen.errors import HarnessError
 from tracegen.systems.plugin import Node
 
 GRACE_S: Final = 15.0
+STOPPED_S: Final = 1.0
 POLL_S: Final = 0.01
 
 
@@ -41,6 +43,8 @@ class ProcessTree:
         self._owner = owner
         self._root: asyncio.subprocess.Process | None = None
         self._is_ended = True
+        self._known: dict[int, _Status] = {}
+        """The members at the last look. They remain members if their parent ends."""
 
     async def start(self, command: Sequence[str], environment: Mapping[str, str]) -> None:
         if not command:
@@ -52,15 +56,15 @@ class ProcessTree:
     async def end(self, number: signal.Signals) -> int:
         assert self._root is not None
         if number != signal.SIGKILL:
+            asked = [pid for pid in self._members() if self._known[pid].session == self._root.pid]
             with suppress(ProcessLookupError, TimeoutError):
                 os.killpg(self._root.pid, number)
-                await asyncio.wait_for(self._root.wait(), GRACE_S)
-        self.pause()  # so that no process forks, or reacts to the death of another
+                await asyncio.wait_for(_until_gone(asked), GRACE_S)
+        self._signal(signal.SIGSTOP)  # so that no process forks, or reacts to the death of another
         killed = self._signal(signal.SIGKILL)
         try:
             async with asyncio.timeout(GRACE_S):
-                while any(map(_status, killed)):  # noqa: ASYNC110  # only children can be awaited
-                    await asyncio.sleep(POLL_S)
+                await _until_gone(killed)
                 self._is_ended = True
                 return await self._root.wait()
         except TimeoutError:
@@ -68,6 +72,9 @@ class ProcessTree:
 
     def pause(self) -> None:
         self._signal(signal.SIGSTOP)
+        end_s = time.monotonic() + STOPPED_S
+        while self.state() == "running" and time.monotonic() < end_s:  # it stops when it is next scheduled
+            time.sleep(POLL_S)
 
     def resume(self) -> None:
         self._signal(signal.SIGCONT)
@@ -97,22 +104,30 @@ class ProcessTree:
         pids = [int(entry.name) for entry in Path("/proc").iterdir() if entry.name.isdigit()]
         alive = {pid: status for pid in pids if (status := _status(pid))}
         members = {pid for pid, status in alive.items() if status.session == self._root.pid}
+        members |= {pid for pid, was in self._known.items() if pid in alive and alive[pid].started == was.started}
         while children := {pid for pid, status in alive.items() if status.parent in members} - members:
             members |= children
+        self._known = {pid: alive[pid] for pid in members}
         return members
+
+
+async def _until_gone(pids: Collection[int]) -> None:
+    while any(map(_status, pids)):  # noqa: ASYNC110  # only children can be awaited
+        await asyncio.sleep(POLL_S)
 
 
 class _Status(NamedTuple):
     is_stopped: bool
     parent: int
     session: int
+    started: int  # in ticks; it tells a process from a later one with the same pid
 
 
 def _status(pid: int) -> _Status | None:
     """None for a process that has ended. See proc(5)."""
     try:
         with open(f"/proc/{pid}/stat", "rb", buffering=0) as file:
-            letter, parent, _, session = file.read().rpartition(b")")[2].split()[:4]
+            letter, parent, _group, session, *_, started = file.read().rpartition(b")")[2].split()[:20]
     except (OSError, ValueError):
         return None
-    return None if letter in b"ZX" else _Status(letter in b"Tt", int(parent), int(session))
+    return None if letter in b"ZX" else _Status(letter in b"Tt", int(parent), int(session), int(started))

@@ -16,9 +16,10 @@ from tracegen.systems.plugin import System
 ACCOUNTS: Final = "abcde"
 BALANCE: Final = 20
 TRANSACTION_STEPS_MAX: Final = 4
+LEASES: Final = ("lock1", "lock2", "lock3", "lock4")
 OVERSLEEP_S: Final = 4.0
 """How long the holder of a lease sometimes stalls, as in a garbage collection. Give leases less than this."""
-OVERSLEEP_SHARE: Final = 0.05
+OVERSLEEP_SHARE: Final = 0.02
 
 
 class Session(Protocol):
@@ -119,13 +120,14 @@ def _count(session: Session) -> None:
     session.invoke("read", session.key())
 
 
-def _lock(oversleep_share: float) -> Callable[[Session], None]:
+def _lock(*, expires: bool) -> Callable[[Session], None]:
     def step(session: Session) -> None:
-        key = session.key()
+        # Without a lease, an unknown outcome may block a lock for ever, so clients must move on to new ones.
+        key = session.key(session.draw.choice(LEASES)) if expires else session.key()
         token = session.invoke("acquire", key).result
         if token is None:
             return
-        if session.draw.random() < oversleep_share:
+        if expires and session.draw.random() < OVERSLEEP_SHARE:
             time.sleep(OVERSLEEP_S)
         session.invoke("write", key, token)
         session.invoke("release", key, token)
@@ -178,8 +180,8 @@ WORKLOADS: Final = {
         Workload("counter", "counter", _count, _at_every_key("read")),
         Workload("set", "set", _either("add", "read", 0.8), _at_every_key("read")),
         Workload("queue", "queue", _either("enqueue", "dequeue"), _at_every_key("drain")),
-        Workload("lock", "lock", _lock(0.0)),
-        Workload("lock:lease", "lock:lease", _lock(OVERSLEEP_SHARE)),
+        Workload("lock", "lock", _lock(expires=False)),
+        Workload("lock:lease", "lock:lease", _lock(expires=True)),
         Workload("append", "append", _transact, _read_lists, is_write=_appends),
         Workload("bank", "bank", _transfer, _at_every_key("read"), _open_accounts),
         Workload("watch", "watch", _watch, _at_every_key("catch-up", 0), is_write=lambda op: op.function == "write"),

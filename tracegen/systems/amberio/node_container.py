@@ -1,23 +1,20 @@
-"""One node's container, which runs on its machine: start and stop, log, disk and memory."""
+"""One node's container, which runs on its machine: its command, disk and log."""
 
 import os
-import signal
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from tracegen.backend.docker.container import ControlledContainer
 from tracegen.backend.docker.disk import volume_options
 from tracegen.backend.docker.engine import Mark, understood
 from tracegen.backend.docker.machine import DISK, Machine
-from tracegen.backend.face import NodeState
-from tracegen.errors import HarnessError
 from tracegen.mutants.process import with_changes
 from tracegen.mutants.start import PROGRAM
 from tracegen.places import RunPlaces
 
 if TYPE_CHECKING:
     from docker import DockerClient
-    from docker.models.containers import Container
 
 IN_IMAGE: Final = (10001, 10001)
 USER: Final = IN_IMAGE if os.getuid() == 0 else (os.getuid(), os.getgid())
@@ -27,23 +24,17 @@ CONFIG: Final = "/etc/amberio/config.yaml"
 START: Final = Path("/harness/start.py")
 CHANGES: Final = Path("/harness/changes.json")
 TRACES: Final = "/traces"
-END_S: Final = 15
 UNLIMITED_BYTES: Final = 1 << 40
-_KILLED_BY: Final = 128
-"""If a signal ends a process, the engine reports this number plus the signal's as its exit code."""
 
 
-class NodeContainer:
+class NodeContainer(ControlledContainer):
     """A node's container. It is created once, and can be started many times."""
 
     def __init__(self, client: "DockerClient", mark: Mark, machine: Machine, places: RunPlaces) -> None:
-        self.client = client
-        self.node = machine.node
+        super().__init__(client, machine.node)
         self.machine = machine
-        self.end_is_wanted = True
         self._mark = mark
         self._places = places
-        self._container: Container | None = None
         self.disk_binds: list[str] = []
 
     def make_disk(self, *, is_limited: bool) -> None:
@@ -93,93 +84,9 @@ class NodeContainer:
             )
             self._container = self.client.containers.get(made["Id"])
 
-    def start(self) -> None:
-        if not self.is_gone():
-            raise HarnessError(f"{self.node} runs already; it cannot be started")
-        self.end_is_wanted = False
-        with understood():
-            self._made.start()
-
-    def end(self, number: signal.Signals) -> int:
-        """Send this signal and wait. Returns the exit code as for a process: negative if a signal ended it."""
-        if self.is_gone():
-            raise HarnessError(f"{self.node} is gone: it cannot get {number.name}")
-        self.end_is_wanted = True
-        with understood():
-            self._made.kill(number.name)
-            try:
-                code = int(self._made.wait(timeout=END_S)["StatusCode"])
-            except OSError as error:  # from requests: the time-out
-                raise HarnessError(f"{self.node} still runs {END_S} s after {number.name}") from error
-        return _KILLED_BY - code if code > _KILLED_BY else code
-
-    def pause(self) -> None:
-        self._must_be("running", "be paused")
-        with understood():
-            self._made.pause()
-
-    def resume(self) -> None:
-        self._must_be("paused", "be resumed")
-        with understood():
-            self._made.unpause()
-
-    def state(self) -> NodeState:
-        """As the engine reports it now."""
-        if self._container is None:
-            return "gone"
-        with understood():
-            self._container.reload()
-        match self._container.status:
-            case "running":
-                return "running"
-            case "paused":
-                return "paused"
-        return "gone"
-
-    def is_gone(self) -> bool:
-        return self.state() == "gone"
-
-    def has_died(self) -> bool:
-        """Did it end without being asked to?"""
-        return not self.end_is_wanted and self.is_gone()
-
-    def exit_code(self) -> int:
-        return int(self._made.attrs["State"]["ExitCode"])
-
-    def memory(self) -> tuple[int, int]:
-        """The size of its working set in bytes, and how often it has hit its memory limit so far."""
-        with understood():
-            memory = self.client.api.stats(str(self._made.id), stream=False, one_shot=True)["memory_stats"]
-        pages = memory.get("stats", {})
-        # cgroups 1 and 2 use different names
-        own = pages.get("rss", pages.get("anon", 0)) + pages.get("mapped_file", pages.get("file_mapped", 0))
-        return int(own), int(memory.get("failcnt", 0))
-
-    def limit_memory(self, limit_bytes: int) -> None:
-        """Set its memory limit."""
-        with understood():
-            self.client.api.update_container(str(self._made.id), mem_limit=limit_bytes, memswap_limit=-1)
-
-    def was_out_of_memory(self) -> bool:
-        """Did the kernel kill it for lack of memory?"""
-        with understood():
-            self._made.reload()
-        return bool(self._made.attrs["State"]["OOMKilled"])
-
     def keep_log(self) -> None:
         """Write its output so far to the run directory."""
         if self._container is None:
             return
         with understood():
             self._places.log(self.node).write_bytes(self._container.logs())
-
-    @property
-    def _made(self) -> "Container":
-        if self._container is None:
-            raise HarnessError(f"{self.node} has no container yet")
-        return self._container
-
-    def _must_be(self, wanted: NodeState, what: str) -> None:
-        found = self.state()
-        if found != wanted:
-            raise HarnessError(f"{self.node} is {found}: it cannot {what}")
