@@ -1,0 +1,145 @@
+"""etcd with three members. Clients use its JSON gateway, so no driver is needed. See README.md."""
+
+import base64
+import json
+import math
+import time
+from contextlib import closing, suppress
+from http.client import HTTPConnection, HTTPResponse
+from typing import Any
+
+from tracegen.systems.plugin import Call, Client, Node, Refused, System
+
+TIMEOUT_S = 1.0
+LEASE_S = 2
+WATCH_S = 0.2
+
+
+class Etcd(System):
+    """`reads=serializable` and `fencing=off` are two ways of using etcd that give up a promise."""
+
+    ports = ("client", "peer")
+    workloads = ("cas-register", "lock:lease", "watch", "register")
+    faults = ("kill", "pause", "partition", "partition_bridge", "one_way", "kill_all")
+    options = {"reads": "linearizable", "fencing": "on"}
+
+    def command(self, node: Node) -> list[str]:
+        members = ",".join(f"{name}=http://{each.advertised['peer']}" for name, each in self.cluster.items())
+        return [
+            "etcd",
+            f"--name={node.name}",
+            f"--data-dir={node.data}",
+            f"--listen-client-urls=http://{node.listen['client']}",
+            f"--advertise-client-urls=http://{node.listen['client']}",
+            f"--listen-peer-urls=http://{node.listen['peer']}",
+            f"--initial-advertise-peer-urls=http://{node.advertised['peer']}",
+            f"--initial-cluster={members}",
+            "--heartbeat-interval=50",
+            "--election-timeout=500",
+        ]
+
+    def client(self, node: Node) -> "EtcdClient":
+        return EtcdClient(node, self.options["reads"] == "serializable", self.options["fencing"] != "off")
+
+    def is_ready(self, node: Node) -> bool:
+        return "leader" in self._status(node)
+
+    def leader(self) -> str | None:
+        for name, node in self.cluster.items():
+            status = self._status(node)
+            if status.get("leader") == status["header"]["member_id"]:
+                return name
+        return None
+
+    def _status(self, node: Node) -> Any:
+        with closing(self.client(node)) as client:
+            return client.ask("maintenance/status")
+
+
+class EtcdClient(Client):
+    """A client of one member. A lock is a key with a lease; its fencing token is the revision that created it."""
+
+    def __init__(self, node: Node, is_serializable: bool, is_fenced: bool) -> None:
+        self._connection = HTTPConnection(*node.address, timeout=TIMEOUT_S)
+        self._is_serializable = is_serializable
+        self._is_fenced = is_fenced
+
+    def invoke(self, call: Call) -> Any:
+        key = encode(call.key)
+        match call.function, call.argument:
+            case "read", _:
+                found = self.ask("kv/range", key=key, serializable=self._is_serializable).get("kvs")
+                return decode(found[0]["value"]) if found else None
+            case "write", token if call.key.startswith("lock"):
+                put = {"key": encode(f"{call.key}/resource"), "value": encode(token)}
+                return bool(self._if([created(key, token)] if self._is_fenced else [], request_put=put))
+            case "write", value:
+                return int(self.ask("kv/put", key=key, value=encode(value))["header"]["revision"])
+            case "cas", [old, new]:
+                has_old = created(key, 0) if old is None else {"key": key, "target": "VALUE", "value": encode(old)}
+                return bool(self._if([has_old], request_put={"key": key, "value": encode(new)}))
+            case "acquire", _:
+                lease = self.ask("lease/grant", TTL=LEASE_S)["ID"]
+                return self._if([created(key, 0)], request_put={"key": key, "lease": lease})
+            case "release", token:
+                if not self._if([created(key, token)], request_delete_range={"key": key}):
+                    raise Refused("the lease has expired")
+                return None
+            case "watch", after:
+                return self._watch(key, after, math.inf, WATCH_S)
+            case "catch-up", after:
+                return self._catch_up(key, after)
+        raise NotImplementedError(call.function)
+
+    def ask(self, path: str, **request: object) -> Any:
+        """The answer to a request. No error counts as a refusal: a proposal that has timed out may still commit."""
+        return json.load(self._post(path, request))
+
+    def close(self) -> None:
+        self._connection.close()
+
+    def _post(self, path: str, request: object) -> HTTPResponse:
+        self._connection.request("POST", f"/v3/{path}", json.dumps(request))
+        answer = self._connection.getresponse()
+        if answer.status != 200:
+            raise OSError(answer.read().decode())
+        return answer
+
+    def _if(self, conditions: list[dict[str, Any]], **then: object) -> int | None:
+        """A transaction. Returns its revision, or None if a condition is false."""
+        answer = self.ask("kv/txn", compare=conditions, success=[then])
+        return int(answer["header"]["revision"]) if answer.get("succeeded") else None
+
+    def _catch_up(self, key: str, after: int) -> list[list[int]]:
+        newest = max((int(each["mod_revision"]) for each in self.ask("kv/range", key=key).get("kvs", [])), default=0)
+        events = self._watch(key, after, newest, TIMEOUT_S)
+        if (events[-1][0] if events else after) < newest:
+            raise TimeoutError(f"the watch has not reached revision {newest}")
+        return events
+
+    def _watch(self, key: str, after: int, until: float, for_s: float) -> list[list[int]]:
+        """The events after one revision, until another is reached or the time is over."""
+        events: list[list[int]] = []
+        end_s = time.monotonic() + for_s
+        stream = self._post("watch", {"create_request": {"key": key, "start_revision": after + 1}})
+        with closing(self), suppress(TimeoutError):
+            while (events[-1][0] if events else after) < until and (left_s := end_s - time.monotonic()) > 0:
+                self._connection.sock.settimeout(left_s)
+                for event in json.loads(stream.readline())["result"].get("events", []):
+                    events.append([int(event["kv"]["mod_revision"]), decode(event["kv"]["value"])])
+        return events
+
+
+def created(key: str, revision: int) -> dict[str, Any]:
+    """The condition that a key was created at this revision; 0 means that it does not exist."""
+    return {"key": key, "target": "CREATE", "create_revision": revision}
+
+
+def encode(value: object) -> str:
+    """A key or value for the gateway."""
+    return base64.b64encode(str(value).encode()).decode()
+
+
+def decode(text: str) -> int:
+    """A value from the gateway."""
+    return int(base64.b64decode(text))

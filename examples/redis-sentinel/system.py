@@ -1,0 +1,120 @@
+"""Redis with two replicas, and three Sentinels that promote one of them when the master is gone. See README.md."""
+
+from collections import Counter
+from collections.abc import Callable
+from typing import Any
+
+import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+
+from tracegen.systems.control import Control
+from tracegen.systems.plugin import Call, Client, Node, Refused, System
+
+NAME = "tested"
+TIMEOUT_S = 1.0
+DOOMED_WRITES = 20
+
+
+class RedisSentinel(System):
+    """Every write is synced to disk before it is acknowledged, so only a failover can lose it."""
+
+    helpers = ("s1", "s2", "s3")
+    workloads = ("set",)
+    faults = ("failover",)
+    starts_in_order = True
+
+    def prepare(self, node: Node) -> None:
+        config = node.home / "redis.conf"
+        if not config.exists():  # Redis and Sentinel record the current master in it
+            config.write_text("\n".join(self._settings(node)) + "\n")
+
+    def command(self, node: Node) -> list[object]:
+        return ["redis-server", node.home / "redis.conf", *(["--sentinel"] if node.name in self.helpers else [])]
+
+    def is_ready(self, node: Node) -> bool:
+        """Sentinel promotes only a replica that has been in contact with its master."""
+        return bool(self._ask(node.name, "INFO").get("master_link_status") != "down")
+
+    def client(self, node: Node) -> Client:
+        return SentinelClient(self)
+
+    def leader(self) -> str:
+        """The master according to most Sentinels."""
+        votes = Counter(self._ask(each, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", NAME)[1] for each in self.helpers)
+        ((port, _),) = votes.most_common(1)
+        return next(name for name in self.nodes if self.cluster[name].advertised["client"].port == int(port))
+
+    def own_faults(self) -> dict[str, Callable[[Control], str]]:
+        return {"failover": self.failover}
+
+    def failover(self, control: Control) -> str:
+        """Cut the master off from its replicas, and then from the Sentinels. Each step waits for its effect."""
+        old = control.until("a master with two replicas", self._settled_master)
+        control.isolate(old, *self.nodes)
+        control.await_writes(DOOMED_WRITES)
+        control.isolate(old)
+        control.until("a promotion", lambda: self.leader() != old)
+        control.heal()
+        new = control.until("the old master's demotion", self._settled_master)
+        return f"{old} took writes while cut off; the Sentinels promoted {new}, and made {old} its replica"
+
+    def _settled_master(self) -> str | None:
+        master = self.leader()
+        replicas = [self._ask(name, "INFO", "replication") for name in self.nodes if name != master]
+        return master if all(each.get("master_link_status") == "up" for each in replicas) else None
+
+    def _ask(self, name: str, *command: str) -> Any:
+        with connect(self.cluster[name]) as server:
+            return server.execute_command(*command)
+
+    def _settings(self, node: Node) -> list[str]:
+        own, master = node.advertised["client"], self.cluster["n1"].advertised["client"]
+        common = [f"bind {node.address.host}", f"port {node.address.port}", f'dir "{node.data}"']
+        if node.name in self.helpers:
+            return [
+                *common,
+                f"sentinel announce-port {own.port}",
+                f"sentinel monitor {NAME} {master.host} {master.port} 2",
+                f"sentinel down-after-milliseconds {NAME} 2000",
+                f"sentinel failover-timeout {NAME} 4000",
+            ]
+        return [
+            *common,
+            f"replica-announce-port {own.port}",
+            "appendonly yes",
+            "appendfsync always",
+            "repl-diskless-sync-delay 0",
+            *([] if node.name == "n1" else [f"replicaof {master.host} {master.port}"]),
+        ]
+
+
+class SentinelClient(Client):
+    """Asks the Sentinels for the master, and stays with it until an error, as Sentinel's client specification says."""
+
+    def __init__(self, system: RedisSentinel) -> None:
+        self.served_by = system.leader()
+        self._master = connect(system.cluster[self.served_by])
+        if self._master.role()[0] != "master":
+            raise Refused(f"{self.served_by} is not the master")
+
+    def invoke(self, call: Call) -> list[int] | None:
+        if call.function == "read":
+            return sorted(map(int, self._master.smembers(call.key)))
+        self._master.sadd(call.key, call.argument)
+        return None
+
+    def close(self) -> None:
+        self._master.close()
+
+
+def connect(node: Node) -> Any:
+    """A connection that never repeats a command."""
+    return redis.Redis(
+        *node.address,
+        socket_timeout=TIMEOUT_S,
+        retry=Retry(NoBackoff(), 0),
+        single_connection_client=True,
+        decode_responses=True,
+        protocol=2,
+    )
