@@ -100,7 +100,7 @@ class CauseRules:
                             return self._misplaced(place, index, cause)
                     if not all(sum(kinds[cause] in part for cause in own) == 1 for part in wanted):
                         return self._miscounted(place, index, own)
-                elif len(own) != self._kinds[number].causes.count:
+                elif len(own) not in self._kinds[number].causes.count:
                     return self._miscounted(place, index, own)
             else:
                 named = get_members(records[place])
@@ -111,7 +111,9 @@ class CauseRules:
                     compared = pairs[number, kinds[cause]]
                     record = records[places[cause]]
                 except KeyError:
-                    return self._misplaced(place, index, cause)
+                    if (number, kinds[cause]) in pairs or not self._kinds[number].causes.any_kind:
+                        return self._misplaced(place, index, cause)
+                    compared = None
                 if (number, kinds[cause]) in same_node and traces.node(cause) != traces.node(index):
                     return self._of_another_node(place, index, cause)
                 if compared is not None and compared[0](records[place]) != compared[1](record):
@@ -161,7 +163,9 @@ class CauseRules:
         if kind.causes.parts:
             wanted = " and ".join(_part(kind, part) for part in kind.causes.parts)
         elif kind.causes.each is None:
-            wanted = f"{kind.causes.count} of {', '.join(kind.causes.carries)}" if kind.causes.count else "none"
+            least, most = kind.causes.count[0], kind.causes.count[-1]
+            allowed = "any kind" if kind.causes.any_kind else ", ".join(kind.causes.carries)
+            wanted = f"{least if least == most else f'{least} to {most}'} of {allowed}" if most else "none"
         else:
             wanted = f"one on each node in its {kind.causes.each}"
         return CauseFault(place, "causes", f"{kind.name} must have as causes {wanted}; it has {ids}")

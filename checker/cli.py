@@ -7,6 +7,7 @@ from checker.consistency.command import history_command
 from checker.exit_codes import EXIT_CODES
 from checker.explore_command import explore_command
 from checker.model_command import model_command
+from checker.new_spec.command import new_spec_command
 from checker.verify_command import verify_command
 from checker.weaken_command import weaken_command
 
@@ -14,6 +15,7 @@ app = typer.Typer(no_args_is_help=True, add_completion=False, help=__doc__)
 for name, command in (
     ("verify", verify_command),
     ("history", history_command),
+    ("new-spec", new_spec_command),
     ("model", model_command),
     ("weaken", weaken_command),
     ("explore", explore_command),

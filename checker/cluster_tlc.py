@@ -4,12 +4,13 @@ Each worker has its own TLC and Java: its $TLA2TOOLS_JAR, or what pip installed 
 """
 
 import tempfile
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
 from checker import tlc
 from checker.dask_cluster import Call, DaskCluster
+from checker.libraries import module_texts
 
 SENT: Final = (".tla", ".cfg")
 Texts = Mapping[str, str]
@@ -22,9 +23,10 @@ class ClusterTlc:
     def __init__(self, cluster: DaskCluster) -> None:
         self._cluster = cluster
 
-    def replay(self, module: Path, libraries: Path, heap_mb: int, timeout_s: float | None) -> tlc.Outcome:
+    def replay(self, module: Path, libraries: Sequence[Path], heap_mb: int, timeout_s: float | None) -> tlc.Outcome:
         """Like Tool.replay. Also raises CannotCheck if the cluster fails."""
-        arguments = (module.name, _texts(module.parent), _texts(libraries), heap_mb, timeout_s)
+        modules = {f"{name}.tla": text for name, text in module_texts(libraries).items()}
+        arguments = (module.name, _texts(module.parent), modules, heap_mb, timeout_s)
         return self._cluster.call(Call(f"a partition of the trace ({module.stem})", replay_texts, arguments))
 
     def stop(self) -> None:
@@ -38,7 +40,7 @@ def replay_texts(name: str, beside: Texts, libraries: Texts, heap_mb: int, timeo
         folders = Path(scratch) / "beside", Path(scratch) / "libraries"
         for folder, texts in zip(folders, (beside, libraries), strict=True):
             _write(folder, texts.items())
-        return tool.replay(folders[0] / name, folders[1], heap_mb, timeout_s)
+        return tool.replay(folders[0] / name, folders[1:], heap_mb, timeout_s)
 
 
 def _texts(folder: Path) -> Texts:

@@ -10,12 +10,12 @@ from pathlib import Path
 from typing import Final
 
 from checker import tla_source, tlc
+from checker.behaviours import behaviours_of, read_traces
+from checker.driver import source_of
 from checker.errors import CannotCheck
-from checker.load import load
+from checker.libraries import module_texts
 from checker.manifest import Manifest
-from checker.order import linear_extension
 from checker.replay import Replay
-from checker.split import by_key
 from checker.weakenings import operators
 
 BEFORE: Final = ("=>", "\\/", "THEN", "ELSE")
@@ -38,10 +38,11 @@ class Part:
 
 def parts(manifest: Manifest) -> list[Part]:
     """Every part that is evaluated only sometimes, in every action that the traces replay."""
-    source = tla_source.read(manifest.modules, manifest.trace_module)
+    source = source_of(manifest)
+    texts = module_texts(manifest.search_path)
     found: list[Part] = []
     for operator in operators(manifest, source):
-        lines = (manifest.modules / f"{operator.module}.tla").read_text(encoding="utf-8").splitlines()
+        lines = texts[operator.module].splitlines()
         for conjunct, own in zip(operator.conjuncts, operator.lines, strict=True):
             if not tla_source.has_prime(conjunct):
                 found += _parts(operator, conjunct, own.start, [lines[number] for number in own])
@@ -74,8 +75,8 @@ def _end(tokens: Sequence[tuple[int, str]], end: int) -> int:
 
 def evaluated(tool: tlc.Tool, manifest: Manifest, run: Path, *, timeout_s: float | None = None) -> frozenset[tlc.Place]:
     """The start of each expression that TLC evaluates while it replays a run's traces. Raises CannotCheck."""
-    traces = load(run, manifest)
-    behaviours = {key: own for key, own in enumerate(by_key(traces, linear_extension(traces))) if len(own)}
+    traces = read_traces(run, manifest)
+    behaviours = {key: own for key, own in enumerate(behaviours_of(traces, manifest)) if len(own)}
     if not behaviours:
         raise CannotCheck(f"{run}: there is no trace of {manifest.name} here")
     counting = replace(tool, options=(*tool.options, *tlc.COUNTING))

@@ -7,6 +7,8 @@ the modules (checker/tla_source.py). Numbers are shown as the trace values that 
 That takes one TLC for each event. If many events were refused, a single TLC finds the first false conjunct of each,
 with both sides (`first_false`). Like TLC itself, it evaluates nothing after that conjunct, so every expression has a
 value.
+
+This covers flat lists of guards, and shows all that are false. For any other action, see checker/probe.py.
 """
 
 import re
@@ -15,6 +17,8 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from checker import tla_source as source
+from checker.difference import differences
+from checker.driver import STEP
 from checker.load import Event, spelled
 from checker.pack import PackedTrace, Packer
 from checker.replay import Replay
@@ -28,7 +32,7 @@ MODULE: Final = "Explain"
 EVENT: Final = "RefusedEvent"
 AND: Final = " /\\ "
 FIRST_FALSE: Final = "FirstFalse"
-CURSOR_VARIABLES: Final = frozenset(("trace", "cursor"))
+CURSOR_VARIABLES: Final = frozenset(("trace", "cursor", STEP))
 _PRINTED = re.compile(r'^<<\s*"([^"]+)"\s*,\s*(.*?)\s*>>$', re.DOTALL)
 _PRINTED_OF = re.compile(r'^<<\s*(\d+)\s*,\s*"([^"]+)"\s*,\s*(.*?)\s*>>$', re.DOTALL)
 _PATH = re.compile(r"^(\w+)((?:\[.*\]|\.\w+)*)$", re.DOTALL)
@@ -76,11 +80,10 @@ class Words:
         ordinals = packer.ordinals
         self._types = {name: domain.type for name, domain in packer.manifest.domains.items()}
         self._texts: dict[str, dict[int, str]] = {}
+        numbered = ("symbol", "rank", "pair", *(() if packer.manifest.named_nodes else ("node",)))
         for name, table in ordinals.tables.items():
-            if self._types[name] in ("symbol", "rank", "pair", "node"):
+            if self._types[name] in numbered:
                 self._texts[name] = {ordinal: spelled(value) for value, ordinal in table.items()}
-        self._nodes = packer.traces.nodes
-        self._pair_base = ordinals.pair_base
 
     def decode(self, domain: str, ordinal: int) -> str:
         texts = self._texts.get(domain)
@@ -102,9 +105,9 @@ class Explanation:
         self._replay = replay
         self._manifest = replay.manifest
         # up to the refused event: TLC does not need what follows
-        self._packed = replay.packed(key, place + 1)
+        self._packed = replay.packed(key, place)
         self._words = Words(replay.packer)
-        self._place = place
+        self._event = event
         self._kind = self._manifest.kinds[event.kind]
         self._source = modules
         named = self._manifest.shapes
@@ -116,7 +119,7 @@ class Explanation:
         self._named = {name: parse_shape(name, named) for name in named}
         self._calls: list[_Call] = []
         replays = self._source.definitions.get(self._kind.replay)
-        self.conditions = list(self._conditions(replays, [EVENT], {})) if replays and replays.conjuncts else []
+        self.conditions = list(self._conditions(replays, [EVENT], {})) if replays and not self._manifest.spec else []
 
     @property
     def packed(self) -> PackedTrace:
@@ -126,11 +129,45 @@ class Explanation:
     def kind(self) -> str:
         return self._kind.name
 
+    @property
+    def operator(self) -> str:
+        return self._kind.replay
+
+    @property
+    def preamble(self) -> str:
+        """The definitions that the probes need."""
+        enabled = (f"Enabled_{number}(n) == {each.of}" for number, each in enumerate(self._manifest.enabled.values()))
+        return "\n".join([f"{EVENT} == Traces[trace][cursor]", *enabled])
+
+    @property
+    def state_probes(self) -> dict[str, str]:
+        """Expressions, by tag, for the variables and for what else the event's node could have done."""
+        node = f"{self._kind.name}_node({EVENT})"
+        variables = {f"variable {name}": name for name in self._source.variables if name not in CURSOR_VARIABLES}
+        return variables | {f"enabled {name}": f"Enabled_{n}({node})" for n, name in enumerate(self._manifest.enabled)}
+
+    def state(self, values: Mapping[str, Value]) -> tuple[dict[str, str], list[str]]:
+        """Evaluated.state and Evaluated.enabled, from the values of the `state_probes`."""
+        names = [name for name in self._source.variables if f"variable {name}" in values]
+        return {name: self.show(name, values[f"variable {name}"]) for name in names}, list(self._enabled(values))
+
+    def show(self, name: str, value: Value) -> str:
+        """Format the value of a variable or a parameter."""
+        return show(value, self._state.get(name) or self._named.get(name), self._words.decode)
+
+    def false_conjunct(self, text: str, sides: Sequence[Value], of: str) -> Conjunct:
+        """A formula that is false, with the values of its two sides if it is a comparison."""
+        compared, decode = source.comparison(text), self._words.decode
+        if compared is None or len(sides) != 2:
+            return Conjunct(text, False, of=of)
+        left, right = self._side_shapes(compared, self._named)
+        found = differences(sides[0], compared[1], sides[1], left, decode)
+        return Conjunct(text, False, show(sides[0], left, decode), show(sides[1], right, decode), of, found)
+
     def evaluate(self) -> Evaluated:
         if not self.conditions:
-            return Evaluated(note=f"{self._kind.replay} is no flat list of conjuncts, so it cannot be taken apart")
+            return Evaluated()
         conditions = self.conditions
-        variables = [name for name in self._source.variables if name not in CURSOR_VARIABLES]
         probes: dict[str, str] = {}
         for number, condition in enumerate(conditions):
             probes[f"holds {number}"] = condition.name
@@ -138,18 +175,12 @@ class Explanation:
                 probes[f"left {number}"], probes[f"right {number}"] = condition.left, condition.right
         for call in self._calls:
             probes.update((f"{call.tag} {argument}", argument) for argument in call.arguments)
-        probes.update((f"variable {name}", name) for name in variables)
-        node = f"{self._kind.name}_node({EVENT})"
-        probes.update((f"enabled {name}", f"Enabled_{n}({node})") for n, name in enumerate(self._manifest.enabled))
-        values = self._run(probes)
+        values = self._run(probes | self.state_probes)
+        state, enabled = self.state({tag: parse(values[tag]) for tag in self.state_probes if tag in values})
         return Evaluated(
             conjuncts=[self._conjunct(condition, number, values) for number, condition in enumerate(conditions)],
-            state={
-                name: self._words.show(values[f"variable {name}"], self._state.get(name))
-                for name in variables
-                if f"variable {name}" in values
-            },
-            enabled=list(self._enabled(values)),
+            state=state,
+            enabled=enabled,
             note="" if values else "TLC could evaluate nothing in that state",
         )
 
@@ -195,7 +226,7 @@ class Explanation:
                 }
                 self._calls.append(_Call(f"argument {len(self._calls)}", called, given, inner_shapes))
                 yield from self._conditions(called, given, inner_shapes)
-            else:
+            elif not self._source.is_action(text):
                 yield self._condition(of, text, f"{applied}!{number}", shapes)
 
     def _condition(self, of: str, text: str, name: str, shapes: Shapes) -> _Condition:
@@ -239,7 +270,9 @@ class Explanation:
 
     def _shape(self, text: str, shapes: Shapes) -> Shape | None:
         """What the value of an expression stands for, if its text shows that."""
-        text = text.strip()
+        text = text.strip().replace("'", "")
+        if self._manifest.spec is not None and re.fullmatch(r"e\.\w+", text):
+            text = f"{self._kind.name}_{text.removeprefix('e.')}(e)"
         if text in shapes:
             return shapes[text]
         if text.startswith("DOMAIN "):
@@ -285,14 +318,8 @@ class Explanation:
         return values
 
     def _definitions(self, probes: Mapping[str, str]) -> str:
-        enabled = "\n".join(
-            f"Enabled_{number}(n) == {each.of}" for number, each in enumerate(self._manifest.enabled.values())
-        )
         printed = "\n".join(f'    /\\ PrintT(<<"{tag}", {probe}>>)' for tag, probe in probes.items())
-        return (
-            f"{EVENT} == Traces[trace][cursor]\n{enabled}\nProbes ==\n{printed}\n"
-            f"Probed == cursor = {self._place + 1} => Probes"
-        )
+        return f"{self.preamble}\nProbes ==\n{printed}\nProbed == cursor = {len(self._packed.rows)} => Probes"
 
     # -- what it means -------------------------------------------------------------------------------------------------
 
@@ -301,12 +328,16 @@ class Explanation:
         left, right = values.get(f"left {number}"), values.get(f"right {number}")
         if left is not None and _is_empty(parse(left)) and condition.left.startswith("[x_"):
             left = right = None
+        compared, found = source.comparison(condition.text), []
+        if holds == "FALSE" and compared and left and right:
+            found = differences(parse(left), compared[1], parse(right), condition.left_shape, self._words.decode)
         return Conjunct(
             text=condition.text,
             holds=None if holds is None else holds == "TRUE",
             left="" if left is None else self._words.show(left, condition.left_shape),
             right="" if right is None else self._words.show(right, condition.right_shape),
             of=self._applied(condition.of, values),
+            differences=found,
         )
 
     def _applied(self, of: str, values: Mapping[str, str]) -> str:
@@ -323,9 +354,9 @@ class Explanation:
             return f"{operator.name}({', '.join(shown)})"
         return of
 
-    def _enabled(self, values: Mapping[str, str]) -> Iterator[str]:
+    def _enabled(self, values: Mapping[str, Value]) -> Iterator[str]:
         for name, shape in self._enabled_shapes.items():
-            value = parse(values.get(f"enabled {name}", "FALSE"))
+            value = values.get(f"enabled {name}", False)
             if value is True:
                 yield name
             elif value is not False and not _is_empty(value):

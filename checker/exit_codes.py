@@ -25,6 +25,7 @@ EXIT_CODES: Final = {
         "refused: the output has the operations that cannot be explained",
         "undecided: bad input, a history that shows nothing, or no time",
     ),
+    "new-spec": ExitCodes("the files are written", "", "the spec cannot be read or run, or the folder is not empty"),
     "model": ExitCodes(
         "every model holds, and every twin is refuted",
         "a model or a twin is wrong: the output names it",

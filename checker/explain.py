@@ -1,18 +1,19 @@
 """Explains a refusal, as text and as values: the event, the false condition, what led to it, and the alternatives.
 
-TLC finds the false condition (checker/evaluate.py); the first few refusals of a run are explained in full. What led to
-an event are its causes, their causes and so on, across nodes, and what its own node did with the same key before.
+TLC finds the false condition (checker/evaluate.py and probe.py); the first few refusals are explained in full. What led
+to an event are its causes, their causes and so on, across nodes, and what its own node did with the same key before.
 """
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from itertools import chain
+from pathlib import Path
 from typing import Final
 
-from checker import tla_source
 from checker.causes import CauseFault
+from checker.driver import source_of
 from checker.evaluate import Evaluated, Explanation, first_false
 from checker.load import Event, spelled
+from checker.probe import probe
 from checker.replay import Replay
 from checker.tla_source import Source
 from checker.verdict import Conjunct, Refusal
@@ -44,31 +45,35 @@ class Found:
 
 def explain(replay: Replay, refused: Sequence[Found]) -> list[Refusal]:
     """Explain each refusal: the first EXPLAINED_MAX in full, in parallel; the others briefly."""
-    modules = tla_source.read(replay.manifest.modules, replay.manifest.trace_module)
-    explanations = [_explanation(replay, modules, found) for found in refused[:EXPLAINED_MAX]]
-    evaluated = replay.pool.map(lambda each: each.evaluate() if each is not None else Evaluated(), explanations)
-    briefly = _briefly(replay, modules, refused[EXPLAINED_MAX:])
-    return [_refusal(replay, *pair) for pair in zip(refused, chain(evaluated, briefly), strict=True)]
+    modules = source_of(replay.manifest)
+    explanations = dict(_explanations(replay, modules, refused))
+    full = {number: each for number, each in explanations.items() if number < EXPLAINED_MAX}
+    brief = {number: each for number, each in explanations.items() if number >= EXPLAINED_MAX}
+    running = replay.pool.map(Explanation.evaluate, full.values())
+    evaluated = dict(zip(brief, first_false(replay, list(brief.values())), strict=True))
+    evaluated.update(zip(full, running, strict=True))
+    unclear = {number: each for number, each in explanations.items() if not _is_clear(evaluated[number])}
+    for number, probed in zip(unclear, probe(replay, modules, list(unclear.values())), strict=True):
+        if probed.conjuncts or not evaluated[number].conjuncts:
+            evaluated[number] = probed
+    return [_refusal(replay, found, evaluated.get(number, Evaluated())) for number, found in enumerate(refused)]
 
 
-def _explanation(replay: Replay, modules: Source, found: Found) -> Explanation | None:
-    if found.place is None:
-        return None
-    event = replay.traces.event(replay.behaviour(found.key)[found.place])
-    return Explanation(replay, modules, found.key, found.place, event)
-
-
-def _briefly(replay: Replay, modules: Source, refused: Sequence[Found]) -> list[Evaluated]:
-    """The first false condition of each refusal, up to BRIEF_EVENTS_MAX events."""
-    explanations: dict[int, Explanation] = {}
+def _explanations(replay: Replay, modules: Source, refused: Sequence[Found]) -> Iterator[tuple[int, Explanation]]:
+    """The refusals for TLC to look into, each with its number: the first ones, and others up to BRIEF_EVENTS_MAX."""
     events = 0
     for number, found in enumerate(refused):
-        events += found.place or 0
-        explanation = _explanation(replay, modules, found) if events <= BRIEF_EVENTS_MAX else None
-        if explanation is not None:
-            explanations[number] = explanation
-    evaluated = dict(zip(explanations, first_false(replay, list(explanations.values())), strict=True))
-    return [evaluated.get(number, Evaluated()) for number in range(len(refused))]
+        if found.place is None:
+            continue
+        events += found.place if number >= EXPLAINED_MAX else 0
+        if events <= BRIEF_EVENTS_MAX:
+            event = replay.traces.event(replay.behaviour(found.key)[found.place])
+            yield number, Explanation(replay, modules, found.key, found.place, event)
+
+
+def _is_clear(evaluated: Evaluated) -> bool:
+    """Is one of the guards false, other than one that searches for a value?"""
+    return any(each.holds is False and not each.text.startswith("\\E") for each in evaluated.conjuncts)
 
 
 def _refusal(replay: Replay, found: Found, evaluated: Evaluated) -> Refusal:
@@ -112,8 +117,10 @@ def _conditions(conjuncts: list[Conjunct]) -> Iterator[str]:
             of = conjunct.of
             yield f"  {_cut(of)}"
         mark = {True: "   holds", False: "-> FALSE", None: " no value"}[conjunct.holds]
-        yield f"   {mark}  {conjunct.text}"
-        if conjunct.left and conjunct.holds is not True:
+        yield f"   {mark}  {_cut(conjunct.text)}"
+        if conjunct.differences:
+            yield from (f"               {_cut(line)}" for line in conjunct.differences)
+        elif conjunct.left and conjunct.holds is not True:
             yield f"               left:  {_cut(conjunct.left)}"
             yield f"               right: {_cut(conjunct.right)}"
     if conjuncts and all(conjunct.holds for conjunct in conjuncts):
@@ -143,7 +150,8 @@ def _led_there(replay: Replay, key: int, position: int) -> list[Event]:
 
 
 def _one_line(replay: Replay, event: Event) -> str:
-    return f"{event.id} {event.kind} {_fields(replay, event)}"
+    where = f"{Path(event.file).name}:{event.line}" if replay.manifest.log else event.id
+    return f"{where} {event.kind} {_fields(replay, event)}"
 
 
 def _fields(replay: Replay, event: Event) -> str:

@@ -19,13 +19,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from checker import tla_source, tlc
+from checker import tlc
+from checker.behaviours import behaviours_of, read_traces
+from checker.driver import source_of
 from checker.errors import CannotCheck
-from checker.load import load
 from checker.manifest import Manifest
-from checker.order import linear_extension
 from checker.replay import Replay
-from checker.split import by_key
 
 HEAP_MB: Final = 4096
 BATCH_EVENTS: Final = 100_000
@@ -66,11 +65,11 @@ class Explored:
 
 def ends_of(tool: tlc.Tool, manifest: Manifest, run: Path, *, timeout_s: float | None = None) -> Ends:
     """Replay a run's traces, and get the state at the end of each from TLC."""
-    traces = load(run, manifest)
-    behaviours = {key: own for key, own in enumerate(by_key(traces, linear_extension(traces))) if len(own)}
+    traces = read_traces(run, manifest)
+    behaviours = {key: own for key, own in enumerate(behaviours_of(traces, manifest)) if len(own)}
     if not behaviours:
         raise CannotCheck(f"{run}: there is no trace of {manifest.name} here")
-    variables = tla_source.read(manifest.modules, manifest.trace_module).variables
+    variables = source_of(manifest).variables
     record = ", ".join(f"{name} |-> {name}" for name in variables)
     definitions = f'AtEnd == cursor <= Len(Traces[trace]) \\/ PrintT(<<"END", trace, ToString([{record}])>>)'
     states: dict[int, str] = {}
@@ -126,7 +125,7 @@ def explore(
             workers=workers,
             heap_mb=HEAP_MB,
             timeout_s=timeout_s,
-            libraries=[folder],
+            libraries=[folder, *manifest.search_path],
         )
     if outcome.error is not None:
         raise CannotCheck(f"{manifest.explore}: {outcome.error}")

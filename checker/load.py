@@ -21,9 +21,12 @@ import msgspec
 
 from checker.errors import CannotCheck
 from checker.manifest import Manifest
+from checker.mapping import Field, extract
 
 NO_KEY: Final = -1
 EVERY_KEY: Final = -2
+ONLY_KEY: Final = "all events"
+"""The key of the one behaviour that there is without split_by."""
 CHUNK_BYTES: Final = 1 << 20
 COMMON_FIELDS: Final = frozenset(("node", "incarnation", "seq", "time_ms", "event", "cause"))
 _FILE_NAME = re.compile(r"^(?P<node>.+)\.(?P<incarnation>[0-9]+)\.ndjson$")
@@ -83,13 +86,20 @@ class _Head(Protocol):
 class Traces:
     """All events of a run, as parallel arrays by event index. `keys` are the values of the split_by field.
 
-    `everywhere` has the kinds of events that have no key because they belong to every key.
+    `everywhere` has the kinds of events that have no key because they belong to every key. `mapped` has those
+    whose lines do not simply have their fields. `node_names` are the `nodes` as logged, which may be integers.
     """
 
     def __init__(self, manifest: Manifest, nodes: Sequence[str]) -> None:
         self.files: list[TraceFile] = []
         self.nodes = tuple(nodes)
-        self.kinds = (*sorted(manifest.ignored), *manifest.kinds)
+        self.node_names: tuple[str | int, ...] = self.nodes
+        self.kinds = (*(["an ignored record"] if manifest.log else sorted(manifest.ignored)), *manifest.kinds)
+        self.mapped = {
+            name: kind.sources
+            for name, kind in manifest.kinds.items()
+            if manifest.log or any(source != Field(source.domain) for source in kind.sources.values())
+        }
         self.everywhere = {name: kind.everywhere for name, kind in manifest.kinds.items() if kind.everywhere}
         self.keys: list[str] = []
         self.notes: list[str] = []
@@ -124,11 +134,31 @@ class Traces:
     def node(self, index: int) -> str:
         return self.files[self.source[index]].node
 
+    def kind_of(self, index: int) -> str:
+        return self.kinds[self.kind[index]]
+
+    def position(self, index: int) -> int:
+        """Where an event is among all lines, as they were read."""
+        return index
+
+    def record(self, index: int) -> dict[str, Any]:
+        return cast(dict[str, Any], msgspec.json.decode(self.line(index)))
+
+    def mapped_fields(self, index: int) -> dict[str, object]:
+        """The fields of an event of a `mapped` kind, else none. Raises CannotCheck if one is missing."""
+        sources = self.mapped.get(self.kind_of(index))
+        try:
+            return extract(self.record(index), sources) if sources else {}
+        except ValueError as error:
+            raise CannotCheck(f"{self.place(index)}: {self.kind_of(index)} {error}") from error
+
     def event(self, index: int) -> Event:
         """Decode the whole event."""
         file = self.file_of(index)
         seq = index - file.first + 1
-        record = cast(dict[str, Any], msgspec.json.decode(file.line(seq)))
+        record = self.record(index)
+        own = {name: value for name, value in record.items() if name not in COMMON_FIELDS}
+        time_ms = record.get("time_ms")
         key = self.key[index]
         return Event(
             node=file.node,
@@ -136,9 +166,9 @@ class Traces:
             seq=seq,
             kind=self.kinds[self.kind[index]],
             key=self.keys[key] if key >= 0 else "",
-            cause=tuple(record.get("cause", ())),
-            fields={name: value for name, value in record.items() if name not in COMMON_FIELDS},
-            time_ms=int(record.get("time_ms", 0)),
+            cause=tuple(map(self.id, self.causes_of(index))),
+            fields=own | self.mapped_fields(index),
+            time_ms=int(time_ms) if isinstance(time_ms, int | float) else 0,
             file=str(file.path),
             line=seq,
         )
@@ -155,6 +185,8 @@ def spelled(value: object) -> str:
             return "none"
         case tuple() | list():
             return "[" + ", ".join(map(str, value)) + "]"
+        case dict():
+            return "(" + ", ".join(f"{name}: {spelled(item)}" for name, item in value.items()) + ")"
         case bool():
             return str(value).lower()
         case _:
@@ -241,13 +273,18 @@ class _Reader:
             ("seq", int),
             ("event", str),
             ("cause", list[str], []),
-            ("key", str | None, msgspec.field(default=None, name=manifest.split_by)),
         ]
+        absent: dict[str, object] = {} if manifest.durable else {"number": 0}
+        if manifest.split_by is None:
+            absent["key"] = None
+            traces.keys.append(ONLY_KEY)
+        else:
+            fields.append(("key", str | None, msgspec.field(default=None, name=manifest.split_by)))
         durable = manifest.durable
         if durable is not None:
             fields.append(("number", int, msgspec.field(default=0, name=durable.number)))
             fields.append(("numbered_by", int, msgspec.field(default=1, name=durable.by)))
-        head = msgspec.defstruct("Head", fields, gc=False, namespace=None if durable else {"number": 0})
+        head = msgspec.defstruct("Head", fields, gc=False, namespace=absent)
         self._decode = msgspec.json.Decoder(head).decode
 
     def read(self, file: TraceFile) -> None:
@@ -340,6 +377,8 @@ class _Reader:
 
     def _key(self, head: _Head) -> int:
         traces = self._traces
+        if self._manifest.split_by is None:
+            return NO_KEY if head.event in self._manifest.ignored else 0
         if head.event in traces.everywhere:
             if head.key is not None:
                 raise ValueError(

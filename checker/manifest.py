@@ -7,18 +7,24 @@ a trace so that it must be refused. This module reads and validates it. Nothing 
 
 import dataclasses
 import tomllib
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Literal, get_args, get_origin
+from typing import Any, Final, Literal, get_args, get_origin
 
 import msgspec
 
+from checker import otlp
 from checker.errors import CannotCheck
+from checker.libraries import COMMUNITY
+from checker.manifest_faults import faults_of
+from checker.mapping import Conjuncts, Field, Log, Observed, Order, Selector, Spec, Step, Transition, Where
 from checker.slots import HashName
 
-DomainType = Literal["symbol", "int", "rank", "pair", "enum", "set", "list", "bool", "node"]
+DomainType = Literal["symbol", "int", "rank", "pair", "enum", "set", "list", "bool", "node", "value"]
 ParamDefault = Literal["all", "first", "majority", "none"]
+GENERATED_MODULE: Final = "TraceDriver"
+ANY_COUNT: Final = range(2**31)
 
 
 class Domain(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -27,12 +33,14 @@ class Domain(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     symbol: any text, numbered separately in each trace (None is 0; with `sorted`, in the order of the texts). int:
     itself, from 0. rank: an integer, as its rank among the trace's values (None is 0). pair: [round, node], ordered by
     round and then by node (None is 0; round 0 of node i is i). enum: one of `values`, a string in TLA+. set: a set of
-    nodes. list: a sequence of integers from 0. bool. node.
+    nodes. list: a sequence of integers from 0. bool. node. value: any JSON as it is (checker/literals.py); with
+    `sets`, its arrays are sets.
     """
 
     type: DomainType
     sorted: bool = False
     values: tuple[str, ...] = ()
+    sets: bool = False
 
 
 BUILT_IN: Mapping[str, Domain] = {
@@ -41,6 +49,7 @@ BUILT_IN: Mapping[str, Domain] = {
     "node": Domain("node"),
     "set": Domain("set"),
     "list": Domain("list"),
+    "value": Domain("value"),
 }
 
 
@@ -88,17 +97,18 @@ class Causes:
 
     `carries` maps each kind of cause to what must be equal: a field of the event -> a field of the cause. `by_kind`
     gives, for a field of the event, the value that it must have for each kind of cause. With `once`, no two events of
-    this kind may name the same cause.
+    this kind may name the same cause. With `any_kind`, causes of kinds not in `carries` are allowed too.
     """
 
     carries: Mapping[str, Mapping[str, str]]
     by_kind: Mapping[str, Mapping[str, str | bool]]
-    count: int = 0
+    count: range = range(1)
     each: str | None = None
     once: bool = False
     parts: Mapping[str, frozenset[str]] = dataclasses.field(default_factory=dict)
     when: Mapping[str, str] = dataclasses.field(default_factory=dict)
     own: frozenset[str] = frozenset()
+    any_kind: bool = False
 
 
 class Everywhere(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -119,6 +129,7 @@ class Kind:
     `branches` are the enum and bool fields that distinguish the branches of its action, for coverage. `opens` are kinds
     that, in any incarnation of a node after its first, may occur for a key only after an event of this kind. An event
     with `everywhere` has no key, and belongs to every key. One with `opens_as` can stand in for the kind that it names.
+    `sources` says where a record has each field.
     """
 
     name: str
@@ -126,6 +137,9 @@ class Kind:
     fields: Mapping[str, str]
     causes: Causes
     branches: tuple[str, ...]
+    sources: Mapping[str, Field]
+    selector: Selector
+    transition: Transition
     opens: tuple[str, ...] = ()
     everywhere: Everywhere | None = None
     opens_as: str | None = None
@@ -180,14 +194,15 @@ class Manifest:
     `history` names the model of the clients' histories, if any (checker/history/models.py). `explore` is the module
     that searches on from the ends of traces, if any (checker/explore.py). `state` has the shapes of the spec's
     variables, and `shapes` the named shapes that they refer to (checker/tla_value.py); like `enabled`, they serve
-    explanations only.
+    explanations only. With `branching`, a trace may fit several behaviours of the spec. With `named_nodes`, TLC sees
+    the nodes' names instead of 1, 2, 3…
     """
 
     path: Path
     name: str
     modules: Path
     trace_module: str
-    split_by: str
+    split_by: str | None
     domains: Mapping[str, Domain]
     kinds: Mapping[str, Kind]
     ignored: frozenset[str]
@@ -202,16 +217,43 @@ class Manifest:
     state: Mapping[str, str]
     shapes: Mapping[str, str]
     enabled: Mapping[str, Enabled]
+    libraries: tuple[Path, ...]
+    log: Log | None
+    order: Order
+    spec: Spec | None
+    named_nodes: bool
+    branching: bool
+
+    @property
+    def search_path(self) -> tuple[Path, ...]:
+        return self.modules, *self.libraries, COMMUNITY
+
+    @property
+    def has_values(self) -> bool:
+        """Whether TLC gets JSON values, and so needs a constant for null."""
+        used = (self.domains[name] for kind in self.kinds.values() for name in kind.fields.values())
+        return self.spec is not None or any(domain.type == "value" for domain in used)
 
     @property
     def trace_config(self) -> Path:
         return self.modules / f"{self.trace_module}.cfg"
 
 
+_CausesFile = dict[str, bool | int | str | list[str | int] | dict[str, str | list[str] | dict[str, str | bool]]]
+
+
 class _KindFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    replay: str
-    fields: dict[str, str] = {}
-    causes: dict[str, bool | int | str | list[str] | dict[str, str | list[str] | dict[str, str | bool]]] = {}
+    replay: str | None = None
+    action: Conjuncts | None = None
+    steps: tuple[str | Step, ...] = ()
+    snapshot: dict[str, str] = {}
+    observed: Observed = "after"
+    names: tuple[str, ...] = ()
+    where: Where = {}
+    joins: tuple[str, ...] = ()
+    join_by: str | None = None
+    fields: dict[str, str | Field] = {}
+    causes: _CausesFile | None = None
     branches: tuple[str, ...] = ()
     opens: tuple[str, ...] = ()
     everywhere: Everywhere | None = None
@@ -220,11 +262,18 @@ class _KindFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     name: str
-    trace_module: str
-    split_by: str
     canary: tuple[Canary, ...]
     event: dict[str, _KindFile]
+    trace_module: str | None = None
+    spec: Spec | None = None
+    split_by: str | None = None
     modules: str = "."
+    libraries: tuple[str, ...] = ()
+    log: Log | None = None
+    order: Order | None = None
+    nodes: Literal["names", "numbers"] | None = None
+    branching: bool = False
+    fields: dict[str, str | Field] = {}
     schema: str | None = None
     ignored: tuple[str, ...] = ()
     start: Start | None = None
@@ -251,8 +300,11 @@ def find() -> Path:
     raise CannotCheck("there is no manifest in ./spec; name one with --manifest")
 
 
-def read(path: Path) -> Manifest:
-    """Read and validate a manifest. Raises CannotCheck, with a line for each key that is wrong."""
+def read(path: Path, libraries: Sequence[Path] = ()) -> Manifest:
+    """Read and validate a manifest. `libraries` are searched before those that it names.
+
+    Raises CannotCheck, with a line for each key that is wrong.
+    """
     try:
         tree = tomllib.loads(path.read_text(encoding="utf-8"))
     except OSError as error:
@@ -261,14 +313,16 @@ def read(path: Path) -> Manifest:
         raise CannotCheck(f"{path}: is not TOML: {error}") from error
     _raise_any(path, _type_faults(tree))
     file = msgspec.convert(tree, _File)
+    if (file.spec is None) == (file.trace_module is None):
+        raise CannotCheck(f"{path}: give either trace_module, or [spec] to have the trace module generated")
     faults: list[str] = []
     domains = {**BUILT_IN, **file.domain}
-    kinds = {name: _kind(name, kind, faults) for name, kind in file.event.items()}
+    kinds = {name: _kind(name, kind, file, faults) for name, kind in file.event.items()}
     manifest = Manifest(
         path=path,
         name=file.name,
         modules=path.parent / file.modules,
-        trace_module=file.trace_module,
+        trace_module=file.trace_module or GENERATED_MODULE,
         split_by=file.split_by,
         domains=domains,
         kinds=kinds,
@@ -284,8 +338,14 @@ def read(path: Path) -> Manifest:
         state=file.state,
         shapes=file.shape,
         enabled=file.enabled,
+        libraries=(*libraries, *(path.parent / library for library in file.libraries)),
+        log=_log(file.log),
+        order=file.order or _default_order(file.log),
+        spec=file.spec,
+        named_nodes=file.nodes == "names" if file.nodes else file.spec is not None,
+        branching=file.branching or any(len(kind.steps) > 1 for kind in file.event.values()),
     )
-    _raise_any(path, (*faults, *_name_faults(manifest)))
+    _raise_any(path, (*faults, *faults_of(manifest)))
     return manifest
 
 
@@ -322,23 +382,71 @@ def _ignored(file: _File) -> frozenset[str]:
     return frozenset((*file.ignored, *(event for event in bounds if event is not None)))
 
 
-def _kind(name: str, file: _KindFile, faults: list[str]) -> Kind:
-    causes = _causes(name, file, faults)
-    return Kind(name, file.replay, file.fields, causes, file.branches, file.opens, file.everywhere, file.opens_as)
+def _log(log: Log | None) -> Log | None:
+    if log is None or log.format != "otlp":
+        return log
+    return msgspec.structs.replace(log, **{key: path for key, path in otlp.PATHS.items() if getattr(log, key) is None})
 
 
-def _causes(name: str, file: _KindFile, faults: list[str]) -> Causes:
+def _default_order(log: Log | None) -> Order:
+    if log is None:
+        return Order("cause")
+    return Order("clock", "start") if log.format == "otlp" else Order("line")
+
+
+def _kind(name: str, kind: _KindFile, file: _File, faults: list[str]) -> Kind:
+    given = [key for key in ("replay", "action", "steps", "snapshot") if getattr(kind, key)]
+    if file.spec is None and given != ["replay"]:
+        faults.append(f"event.{name}: with trace_module, give `replay`; action, steps and snapshot need [spec]")
+    if file.spec is not None and (kind.replay or len(given) > 1):
+        faults.append(f"event.{name}: has {' and '.join(given)}; with [spec], give one of action, steps and snapshot")
+    sources = {key: Field(each) if isinstance(each, str) else each for key, each in (file.fields | kind.fields).items()}
+    steps = (
+        [Step(kind.action)] if kind.action else [Step(each) if isinstance(each, str) else each for each in kind.steps]
+    )
+    unspecified: _CausesFile = {"any": file.spec is not None or file.log is not None}
+    return Kind(
+        name=name,
+        replay=kind.replay or f"Replay_{name}",
+        fields={key: source.domain for key, source in sources.items()},
+        causes=_causes(name, unspecified if kind.causes is None else kind.causes, faults),
+        branches=kind.branches,
+        sources=sources,
+        selector=Selector(kind.names or (name,), kind.where, kind.joins, kind.join_by),
+        transition=Transition(tuple(steps), kind.observed, kind.snapshot),
+        opens=kind.opens,
+        everywhere=kind.everywhere,
+        opens_as=kind.opens_as,
+    )
+
+
+def _count(value: object) -> range:
+    """The numbers that `count` allows; none if it is malformed."""
+    match value:
+        case int():
+            return range(value, value + 1)
+        case [int(least), int(most)]:
+            return range(least, most + 1)
+        case _:
+            return range(0)
+
+
+def _causes(name: str, given: _CausesFile, faults: list[str]) -> Causes:
     carries: dict[str, Mapping[str, str]] = {}
     by_kind: dict[str, Mapping[str, str | bool]] = {}
     parts: dict[str, frozenset[str]] = {}
     when: dict[str, str] = {}
     own: frozenset[str] = frozenset()
-    count, each, once = 0, None, False
-    for key, value in file.causes.items():
+    count, each, once = ANY_COUNT if given.get("any") else range(1), None, False
+    any_kind = False
+    for key, value in given.items():
         if key == "once" and isinstance(value, bool):
             once = value
-        elif key == "count" and isinstance(value, int):
-            count = value
+        elif key == "any" and isinstance(value, bool):
+            any_kind = value
+        elif key == "count":
+            if not (count := _count(value)):
+                faults.append(f"event.{name}.causes.count is {value!r}; give a number, or [least, most]")
         elif key == "each" and isinstance(value, str):
             each = value
         elif key == "by_kind" and isinstance(value, dict):
@@ -348,89 +456,14 @@ def _causes(name: str, file: _KindFile, faults: list[str]) -> Causes:
         elif key == "when" and isinstance(value, dict):
             when = {part: field for part, field in value.items() if isinstance(field, str)}
         elif key == "own" and isinstance(value, list):
-            own = frozenset(value)
+            own = frozenset(map(str, value))
         elif isinstance(value, list):
-            carries[key] = {field: field for field in value}
+            carries[key] = {field: field for field in map(str, value)}
         elif isinstance(value, dict):
             carries[key] = {field: other for field, other in value.items() if isinstance(other, str)}
         else:
             faults.append(
-                f"event.{name}.causes.{key} is {value!r}; give count, each, parts, when, own, once, by_kind or "
+                f"event.{name}.causes.{key} is {value!r}; give count, each, any, parts, when, own, once, by_kind or "
                 "a kind with its equal fields"
             )
-    return Causes(carries, by_kind, count, each, once, parts, when, own)
-
-
-def _name_faults(manifest: Manifest) -> Iterator[str]:
-    """What types cannot express: names that must exist elsewhere in the manifest."""
-    if manifest.answers is not None:
-        answered = {*manifest.answers.proposals, manifest.answers.acknowledgement, manifest.answers.read}
-        if manifest.answers.scans is not None:
-            answered |= {*manifest.answers.scans.steps, manifest.answers.scans.lose, manifest.answers.scans.back}
-        if not answered <= manifest.kinds.keys():
-            unknown = ", ".join(sorted(answered - manifest.kinds.keys()))
-            yield f"answers: there is no event {unknown}"
-    for kind in manifest.kinds.values():
-        yield from _kind_faults(manifest, kind)
-    for canary in manifest.canaries:
-        if canary.event not in manifest.kinds or canary.field not in manifest.kinds[canary.event].fields:
-            yield f"canary: there is no field {canary.field!r} of an event {canary.event!r}"
-        elif _type_of(manifest, manifest.kinds[canary.event], canary.field) in ("set", "list"):
-            yield (f"canary: {canary.field!r} has several values at once; choose a field with a single value")
-    for name, param in manifest.params.items():
-        if param.domain not in manifest.domains:
-            yield f"param.{name}: there is no domain {param.domain!r}; declare it"
-    module = manifest.modules / f"{manifest.trace_module}.tla"
-    for file in (module, manifest.trace_config):
-        if not file.is_file():
-            yield f"trace_module is {manifest.trace_module!r}, but there is no {file}"
-    for suffix in (".tla", ".cfg") if manifest.explore is not None else ():
-        file = manifest.modules / f"{manifest.explore}{suffix}"
-        if not file.is_file():
-            yield f"explore is {manifest.explore!r}, but there is no {file}"
-
-
-def _kind_faults(manifest: Manifest, kind: Kind) -> Iterator[str]:
-    for field, domain in kind.fields.items():
-        if domain not in manifest.domains:
-            yield f"event.{kind.name}.fields.{field}: there is no domain {domain!r}; declare it"
-    for field in kind.branches:
-        if _type_of(manifest, kind, field) not in ("enum", "bool"):
-            yield f"event.{kind.name}.branches: {field!r} is no enum or bool field of the event"
-    if kind.causes.each is not None and _type_of(manifest, kind, kind.causes.each) != "set":
-        yield (f"event.{kind.name}.causes.each: {kind.causes.each!r} is no set field of the event")
-    for cause, pairs in kind.causes.carries.items():
-        if cause not in manifest.kinds:
-            yield f"event.{kind.name}.causes: there is no event {cause!r}"
-            continue
-        for own, other in pairs.items():
-            if own not in {"node", *kind.fields} or other not in {"node", *manifest.kinds[cause].fields}:
-                yield (
-                    f"event.{kind.name}.causes.{cause}: {own!r} must be a field of {kind.name} and "
-                    f"{other!r} one of {cause}"
-                )
-    for own, values in kind.causes.by_kind.items():
-        if own not in kind.fields or not values.keys() <= kind.causes.carries.keys():
-            yield (
-                f"event.{kind.name}.causes.by_kind: {own!r} must be a field of {kind.name}, with a value "
-                f"for kinds that may be its cause: {', '.join(kind.causes.carries) or 'none'}"
-            )
-    named = kind.causes.own.union(*kind.causes.parts.values())
-    if not named <= kind.causes.carries.keys():
-        yield (
-            f"event.{kind.name}.causes: {', '.join(sorted(named - kind.causes.carries.keys()))} may be no "
-            "cause of it; name the kind with its equal fields"
-        )
-    for part, field in kind.causes.when.items():
-        if part not in kind.causes.parts or field not in kind.fields:
-            yield (f"event.{kind.name}.causes.when: {part!r} must be one of parts and {field!r} a field of {kind.name}")
-    for opened in kind.opens:
-        if opened not in manifest.kinds or opened == kind.name:
-            yield f"event.{kind.name}.opens: there is no other event {opened!r}"
-    if kind.opens_as is not None and not (kind.opens_as in manifest.kinds and manifest.kinds[kind.opens_as].opens):
-        yield f"event.{kind.name}.opens_as: {kind.opens_as!r} is no event that opens others"
-
-
-def _type_of(manifest: Manifest, kind: Kind, field: str) -> DomainType | None:
-    domain = manifest.domains.get(kind.fields.get(field, ""))
-    return domain.type if domain else None
+    return Causes(carries, by_kind, count, each, once, parts, when, own, any_kind)

@@ -1,20 +1,67 @@
-"""The causal order of a run: each node's own order, and an edge from each cause to its effect.
+"""The order in which a run is replayed: a linear extension of each node's own order and of the causes of events.
 
-Events are ordered only by what the traces record, never by a clock. The result is one linear extension of that order.
-Which one makes no difference if the spec's unordered events commute; `seed` picks another one to test that. Real time
-between clients is not in this graph: it is judged on the clients' histories.
+By default no clock is used. Which extension is taken makes no difference if the spec's unordered events commute; `seed`
+picks another one to test that. For logs that lack causes, the manifest's [order] picks one by line, field or clock.
+Real time between clients is not in this graph: it is judged on the clients' histories.
 """
 
+import heapq
 import random
+import re
 from array import array
-from itertools import groupby
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+from decimal import Decimal
+from itertools import groupby, pairwise
 
 from checker.errors import CannotCheck
 from checker.load import Traces
+from checker.mapping import Order, lookup
+
+Instant = int | float | Decimal
+_FRACTION = re.compile(r"\.[0-9]+")
 
 STEPS_DOUBLED_MAX = 6
 """A random linear extension continues with one node for up to 1, 2, 4 … events, each limit equally likely. So a node
 may stop at any event, and another may run far ahead of it."""
+
+
+def ordered(traces: Traces, order: Order, seed: int | None = None) -> "array[int]":
+    """The indices of all events in a manifest's order. Raises CannotCheck if the events contradict it."""
+    if order.by == "cause":
+        return linear_extension(traces, seed)
+    if seed is not None:
+        raise CannotCheck(f"--seed-order needs a partial order, but the manifest orders by {order.by}; leave it out")
+    instants = [
+        instant(traces.record(index), order.field, traces.place(index)) if order.field else traces.position(index)
+        for index in range(len(traces))
+    ]
+    merged = _earliest_first(traces, instants)
+    for before, after in pairwise(merged if order.by != "clock" else ()):
+        if instants[after] < instants[before]:
+            raise CannotCheck(
+                f"{traces.place(after)}: depends on {traces.place(before)}, which is later by {order.field or 'line'}; "
+                'order by "cause" or by "clock" instead'
+            )
+    return merged
+
+
+def instant(record: object, path: str, place: str) -> Instant:
+    """A record's number, RFC 3339 time or vector clock. Raises CannotCheck, naming `place`, if it has none.
+
+    A vector clock counts as the sum of its entries, which is larger than that of every clock before it.
+    """
+    value = lookup(record, path)
+    entries = list(value.values()) if isinstance(value, dict) else value
+    if isinstance(entries, list) and all(isinstance(entry, int) for entry in entries):
+        value = sum(entries)
+    if isinstance(value, int | float):
+        return value
+    if isinstance(value, str):
+        with suppress(ValueError):
+            return int(value) if value.isdecimal() else _seconds(value)
+    raise CannotCheck(f"{place}: has no number, RFC 3339 time or vector clock at {path!r}; correct order.field")
 
 
 def linear_extension(traces: Traces, seed: int | None = None) -> "array[int]":
@@ -50,6 +97,39 @@ def linear_extension(traces: Traces, seed: int | None = None) -> "array[int]":
             raise CannotCheck(_cycle(traces, chains, emitted))
         if any(begin == end for begin, end in chains):
             chains = [chain for chain in chains if chain[0] < chain[1]]
+    return order
+
+
+def _seconds(text: str) -> Decimal:
+    """A time since 1970, with the nanoseconds that datetime would drop."""
+    time, fraction = datetime.fromisoformat(text), _FRACTION.search(text)
+    whole = time.replace(microsecond=0, tzinfo=time.tzinfo or UTC).timestamp()
+    return int(whole) + Decimal(fraction[0] if fraction else time.microsecond / 1e6)
+
+
+def _earliest_first(traces: Traces, instants: Sequence[Instant]) -> "array[int]":
+    """The linear extension that always continues with the earliest event whose causes are out."""
+    chains = _chains(traces)
+    emitted, order = bytearray(len(traces)), array("l")
+    ready: list[tuple[Instant, int, list[int]]] = []
+    waiting: dict[int, list[list[int]]] = {}
+    woken = chains
+    while True:
+        for chain in (chain for chain in woken if chain[0] < chain[1]):
+            missing = next((cause for cause in traces.causes_of(chain[0]) if not emitted[cause]), None)
+            if missing is None:
+                heapq.heappush(ready, (instants[chain[0]], traces.position(chain[0]), chain))
+            else:
+                waiting.setdefault(missing, []).append(chain)
+        if not ready:
+            break
+        *_, chain = heapq.heappop(ready)
+        order.append(chain[0])
+        emitted[chain[0]] = 1
+        woken = [chain, *waiting.pop(chain[0], [])]
+        chain[0] += 1
+    if waiting:
+        raise CannotCheck(_cycle(traces, [chain for chain in chains if chain[0] < chain[1]], emitted))
     return order
 
 

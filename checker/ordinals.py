@@ -7,6 +7,7 @@ them is kept. `checker/manifest.py` explains the types of domains.
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
+from checker.literals import corrupted, literal
 from checker.manifest import Domain, Manifest
 
 FIELD_MAX: Final = 2**30
@@ -61,6 +62,27 @@ class _Lists(dict[object, int]):
         return number
 
 
+class Literals(dict[object, int]):
+    """JSON values, numbered in order of first appearance across all traces. The keys are their TLA+ literals."""
+
+    def __init__(self, *, sets: bool) -> None:
+        super().__init__()
+        self._sets = sets
+        self._values: list[object] = []
+
+    def __getitem__(self, value: object) -> int:
+        try:
+            number = self.setdefault(literal(value, sets=self._sets), len(self))
+        except (ValueError, RecursionError) as error:
+            raise KeyError(f"is no TLA+ value: {error}") from error
+        if number == len(self._values):
+            self._values.append(value)
+        return number
+
+    def another(self, number: int) -> int:
+        return self[corrupted(self._values[number])]
+
+
 class Ordinals:
     """The ordinals of every domain's values, one trace at a time: `begin` a trace, then look up its values."""
 
@@ -91,7 +113,9 @@ class Ordinals:
 
     def another(self, name: str, ordinal: int) -> int:
         """A different ordinal of the domain; if it has no other value, one that no event has."""
-        domain = self._domains[name]
+        domain, table = self._domains[name], self.tables[name]
+        if isinstance(table, Literals):
+            return table.another(ordinal)
         match domain.type:
             case "enum":
                 return (ordinal + 1) % len(domain.values)
@@ -112,6 +136,8 @@ class Ordinals:
                 return self.nodes
             case "set":
                 return self.sets
+            case "value":
+                return Literals(sets=domain.sets)
             case "list":
                 return self.lists
             case "enum":

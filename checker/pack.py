@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
+from checker.behaviours import initial_events
 from checker.errors import CannotCheck
 from checker.load import Traces, spelled
 from checker.manifest import Kind, Manifest, ParamDefault
@@ -26,6 +27,7 @@ FIELD_TYPES: Final[Mapping[str, Any]] = {
     "list": tuple[int, ...],
     "bool": bool,
     "node": str,
+    "value": Any,
 }
 
 Record = Any
@@ -37,12 +39,16 @@ Row = list[int]
 
 @dataclass(slots=True)
 class PackedTrace:
-    """One key's behaviour as ordinals. `params` are this trace's constants, by name."""
+    """One key's behaviour as ordinals. `params` are this trace's constants, by name.
+
+    The first `initial` events are not steps: they describe the initial state.
+    """
 
     key: int
     indices: "array[int]"
     rows: list[Row]
     params: dict[str, int]
+    initial: int
 
 
 class Packer:
@@ -56,6 +62,7 @@ class Packer:
         self.numbers = {kind: number - first + 1 for number, kind in enumerate(traces.kinds) if number >= first}
         """The number of each kind of event in TLC, from 1."""
         self._decode: dict[int, Callable[[bytes], Record]] = {}
+        self._structs: dict[int, type] = {}
         self._fields: dict[int, Callable[[Record], Iterable[Any]]] = {}
         self._tables: dict[int, list[dict[object, int]]] = {}
         self._known_first: dict[int, list[tuple[str, Callable[[Record], Any]]]] = {}
@@ -68,6 +75,7 @@ class Packer:
         domains = self.manifest.domains
         fields = [(field, FIELD_TYPES[domains[domain].type]) for field, domain in kind.fields.items()]
         struct = msgspec.defstruct(kind.name, [("node", str), *fields], gc=False)
+        self._structs[number] = struct
         self._decode[number] = msgspec.json.Decoder(struct).decode
         self._fields[number] = attrgetter("node", *kind.fields) if kind.fields else lambda record: (record.node,)
         self._tables[number] = [self.ordinals.nodes, *(self.ordinals.tables[name] for name in kind.fields.values())]
@@ -79,16 +87,24 @@ class Packer:
     def records(self, indices: "array[int]") -> list[Record]:
         """Decode the events' fields. Raises CannotCheck, with file and line, if one is missing or mistyped."""
         traces, kinds, decode = self.traces, self.traces.kind, self._decode
-        line = traces.line
+        line, is_mapped = traces.line, bool(traces.mapped)
         records = []
         index = -1
         try:
             for index in indices:
-                records.append(decode[kinds[index]](line(index)))
+                records.append(self._mapped(index) if is_mapped else decode[kinds[index]](line(index)))
         except msgspec.DecodeError as error:
             kind = traces.kinds[kinds[index]]
             raise CannotCheck(f"{traces.place(index)}: {kind}: {error}") from error
         return records
+
+    def _mapped(self, index: int) -> Record:
+        traces = self.traces
+        fields = traces.record(index) | traces.mapped_fields(index) | {"node": traces.node(index)}
+        for name, domain in self.manifest.kinds[traces.kind_of(index)].fields.items():
+            if name in fields and self.manifest.domains[domain].type in ("node", "set"):  # a log may number its nodes
+                fields[name] = list(map(str, fields[name])) if isinstance(fields[name], list) else str(fields[name])
+        return msgspec.convert(fields, self._structs[traces.kind[index]])
 
     def pack(self, key: int, indices: "array[int]", records: Sequence[Record]) -> PackedTrace:
         """The trace as ordinals. Raises CannotCheck, with file and line, for a value outside its domain."""
@@ -108,7 +124,8 @@ class Packer:
         except (KeyError, TypeError) as error:
             place = min(len(rows), len(indices) - 1)
             raise self._error(indices, records, place, error) from error
-        return PackedTrace(key, indices, rows, self._params_of(indices, records))
+        initial = initial_events(self.traces, self.manifest, indices)
+        return PackedTrace(key, indices, rows, self._params_of(indices, records), initial)
 
     def _values(self, indices: "array[int]", records: Sequence[Record]) -> dict[str, set[Any]]:
         values: dict[str, set[Any]] = {name: set() for name in self.ordinals.known_first}

@@ -2,15 +2,16 @@
 
 A trace is accepted only if TLC printed that it reached the trace's end; all others are refused. The run counts as
 unchecked unless three more things hold: TLC ended normally, the number of distinct states matches the number of events,
-and in each TLC a canary, a real trace with one corrupted field, was refused at exactly that event.
+and in each TLC a canary, a real trace with one corrupted field, was refused at exactly that event. If the
+manifest allows branching, there may be more states than events. A state that violates an invariant refuses its trace.
 
 A trace module must have the variables `trace` and `cursor`, and a constraint that prints <<"OK", trace>> at the end.
 """
 
 import re
-import shutil
 import tempfile
 from array import array
+from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
@@ -18,13 +19,15 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final, Self
 
-from checker import tlc
+from checker import canary, tlc
+from checker.behaviours import Segment, segments_of
 from checker.causes import CauseFault, CauseRules
 from checker.coverage import Coverage
+from checker.driver import STEP, driver_of
 from checker.errors import CannotCheck
 from checker.load import Traces
-from checker.manifest import Canary, Manifest
-from checker.pack import PackedTrace, Packer
+from checker.manifest import Manifest
+from checker.pack import PackedTrace, Packer, Record
 from checker.trace_data import data_module
 
 BATCH_EVENTS_MAX: Final = 100_000
@@ -49,11 +52,12 @@ _VARIABLE = re.compile(r"^/\\ (\w+) = (\d+)$", re.MULTILINE)
 
 @dataclass(slots=True)
 class Batch:
-    """What one TLC replays: keys in the order of its traces, and the number of events of each."""
+    """What one TLC replays: the events of each of its traces, and the numbers of the segments that they are."""
 
     folder: Path
-    keys: list[int]
-    lengths: list[int]
+    events: list["array[int]"]
+    segments: Sequence[int] = ()
+    canary_segment: int = 0
     canary: PackedTrace | None = None
     """The beginning of one of the traces, with its last event corrupted; None if there was no event to corrupt."""
 
@@ -90,6 +94,9 @@ class Replay:
         self._jvms = jvms
         self._timeout_s = timeout_s
         self._behaviours: Sequence[array[int]] = ()
+        self._segments: list[Segment] = []
+        self._refused: dict[int, int | None] = {}  # like Replayed.refused, but for segments
+        self.driver = driver_of(manifest)
         self._scratch = tempfile.TemporaryDirectory(prefix="checker-")
         self.pool = ThreadPoolExecutor(jvms)
         self._running: list[tuple[Batch, Future[tlc.Outcome]]] = []
@@ -110,8 +117,10 @@ class Replay:
     def start(self, behaviours: Sequence["array[int]"]) -> None:
         """Pack all traces, and start TLC on each batch as soon as it is packed."""
         self._behaviours = behaviours
-        for keys in _partition([len(indices) for indices in behaviours], self._jvms):
-            batch = self._write(keys)
+        for key, behaviour in enumerate(behaviours):
+            self._segments.extend(segments_of(self.traces, self.manifest, key, behaviour))
+        for numbers in _partition([len(segment.indices) for segment in self._segments], self._jvms):
+            batch = self._write(numbers)
             self._running.append((batch, self.pool.submit(self._run, batch)))
 
     def finish(self) -> Replayed:
@@ -120,39 +129,67 @@ class Replay:
         for batch, future in self._running:
             self._judge(replayed, batch, future.result())
         self._locate(replayed)
-        replayed.expected = self._expected(replayed)
-        if not replayed.troubles and replayed.distinct != replayed.expected:
-            replayed.troubles.append(
-                f"TLC found {replayed.distinct:,} distinct states where {replayed.expected:,} must be: not every event "
-                "was replayed exactly once, so the trace module is wrong"
-            )
+        self._count_states(replayed)
+        for number, place in sorted(self._refused.items()):
+            segment = self._segments[number]
+            replayed.refused.setdefault(segment.key, None if place is None else segment.offset + place)
+        if any(segment.offset for segment in self._segments):
+            replayed.notes.append(f"replayed in {len(self._segments):,} segments, cut at snapshots")
         for key, place in replayed.refused.items():
             if place is not None:
                 rest = self._behaviours[key][place:]
                 self.coverage.remove(rest, self.packer.records(rest))
         return replayed
 
-    def _write(self, keys: Sequence[int]) -> Batch:
+    def _count_states(self, replayed: Replayed) -> None:
+        replayed.expected = self._expected(replayed)
+        extra = replayed.distinct - replayed.expected
+        if extra > 0 and self.manifest.branching:
+            replayed.notes.append(f"{extra:,} states are steps within events, or alternatives that the trace left open")
+        elif extra and not replayed.troubles:
+            replayed.troubles.append(
+                f"TLC found {replayed.distinct:,} distinct states where {replayed.expected:,} must be: not every event "
+                "was replayed exactly once, so the trace module is wrong"
+                + ("; if events are meant to leave the spec a choice, set branching = true" if extra > 0 else "")
+            )
+
+    def _write(self, numbers: Sequence[int]) -> Batch:
         packed = []
-        for key in keys:
-            indices = self._behaviours[key]
-            records = self.packer.records(indices)
-            fault = self._rules.first_fault(indices, records)
-            if fault is not None:
-                self.cause_faults[key] = fault
-            self.coverage.add(indices, records)
-            packed.append(self.packer.pack(key, indices, records))
-        batch = self._folder(keys, packed)
-        batch.canary = _canary(self.manifest.canaries, self.packer, packed)
+        for segment in map(self._segments.__getitem__, numbers):
+            if segment.offset == 0:
+                records = self._check_and_count(segment.key)[: len(segment.indices)]
+                packed.append(self.packer.pack(segment.key, segment.indices, records))
+            else:
+                packed.append(self._pack(segment))
+        batch = self._folder(packed)
+        batch.segments = numbers
+        if found := canary.corrupted(self.packer, packed):
+            batch.canary_segment, batch.canary = numbers[found[0]], found[1]
         self._write_data(batch.folder, packed if batch.canary is None else [*packed, batch.canary])
         return batch
 
-    def _folder(self, keys: Sequence[int], packed: Sequence[PackedTrace]) -> Batch:
+    def _check_and_count(self, key: int) -> list[Record]:
+        """Apply the rules on causes to a whole behaviour, add it to the coverage, and return its decoded events."""
+        indices = self._behaviours[key]
+        records = self.packer.records(indices)
+        fault = self._rules.first_fault(indices, records)
+        if fault is not None:
+            self.cause_faults[key] = fault
+        self.coverage.add(indices, records)
+        return records
+
+    def _pack(self, segment: Segment, events: int | None = None) -> PackedTrace:
+        indices = segment.indices[:events]
+        packed = self.packer.pack(segment.key, indices, self.packer.records(indices))
+        if segment.offset:
+            packed.initial = 1
+        return packed
+
+    def _folder(self, packed: Sequence[PackedTrace]) -> Batch:
         folder = Path(tempfile.mkdtemp(dir=self._scratch.name))
-        module = self.manifest.trace_module
-        for name in (f"{module}.tla", f"{module}.cfg"):
-            shutil.copy(self.manifest.modules / name, folder / name)
-        return Batch(folder, list(keys), [len(trace.rows) for trace in packed])
+        for suffix, text in (("tla", self.driver.module), ("cfg", self.driver.config)):
+            (folder / f"{self.manifest.trace_module}.{suffix}").write_text(text, encoding="utf-8")
+        return Batch(folder, [trace.indices for trace in packed])
 
     def _write_data(self, folder: Path, packed: Sequence[PackedTrace]) -> None:
         with (folder / "TraceData.tla").open("w", encoding="utf-8") as file:
@@ -161,22 +198,22 @@ class Replay:
     def _run(self, batch: Batch, module: str | None = None) -> tlc.Outcome:
         return self._tool.replay(
             batch.folder / f"{module or self.manifest.trace_module}.tla",
-            libraries=self.manifest.modules,
-            heap_mb=max(HEAP_MB, HEAP_BYTES_AN_EVENT * sum(batch.lengths) // 2**20),
+            libraries=self.manifest.search_path,
+            heap_mb=max(HEAP_MB, HEAP_BYTES_AN_EVENT * sum(map(len, batch.events)) // 2**20),
             timeout_s=self._timeout_s,
         )
 
     def _judge(self, replayed: Replayed, batch: Batch, outcome: tlc.Outcome) -> None:
         reached = {int(match[1]) for line in outcome.printed if (match := _OK.match(line))}
         if outcome.error is not None or outcome.exit_code != 0:
-            replayed.troubles.append(self._trouble(batch, outcome))
+            replayed.troubles.append(self._refuse_violation(batch, outcome) or self._trouble(batch, outcome))
             return
         replayed.distinct += outcome.distinct
         if outcome.collision is not None and _probability(outcome.collision) >= _probability(replayed.collision):
             replayed.collision = outcome.collision
-        for number, key in enumerate(batch.keys, start=1):
+        for number, segment in enumerate(batch.segments, start=1):
             if number not in reached:
-                replayed.refused[key] = None
+                self._refused[segment] = None
         if batch.canary is None:
             replayed.canary = False
             replayed.troubles.append(
@@ -184,38 +221,56 @@ class Replay:
                 "would be refused; add a canary to the manifest"
             )
             return
-        if len(batch.keys) + 1 in reached:
+        if len(batch.events) + 1 in reached:
             replayed.canary = False
             replayed.troubles.append(
                 "the canary was accepted: a trace with a corrupted field that TLC must refuse; the trace module checks "
                 "too little for any verdict"
             )
 
+    def _refuse_violation(self, batch: Batch, outcome: tlc.Outcome) -> str | None:
+        """If a real trace violated an invariant, refuse the event that led there, and return what is left unchecked."""
+        state = _last_state(outcome)
+        number, cursor = _position(state)
+        if outcome.violated is None or not 0 < number <= len(batch.segments):
+            return None
+        segment = self._segments[batch.segments[number - 1]]
+        is_within_event = f"{STEP} = " in state and f"{STEP} = <<0, 0>>" not in state
+        place = cursor - 1 if is_within_event else cursor - 2
+        text = f"{outcome.violated} does not hold {'after it' if place >= 0 else 'in the initial state'}"
+        fault = CauseFault(segment.offset + max(place, 0), "invariant", text)
+        if fault.position <= self.cause_faults.get(segment.key, fault).position:
+            self.cause_faults[segment.key] = fault
+        return f"TLC stopped at the violation of {outcome.violated}, before the end of its traces"
+
     def _trouble(self, batch: Batch, outcome: tlc.Outcome) -> str:
         """Describe why TLC failed and, if it was evaluating an event, which one."""
         reason = outcome.violated or outcome.error or f"exit code {outcome.exit_code}"
-        found = dict(_VARIABLE.findall(outcome.behaviour[-1])) if outcome.behaviour else {}
-        number, cursor = int(found.get("trace", 0)), int(found.get("cursor", 0))
-        if 0 < number <= len(batch.keys) and 0 < cursor <= batch.lengths[number - 1]:
-            index = self._behaviours[batch.keys[number - 1]][cursor - 1]
+        if self.manifest.spec is not None:
+            reason += self.driver.quote(reason)
+        number, cursor = _position(_last_state(outcome))
+        if 0 < number <= len(batch.events) and 0 < cursor <= len(batch.events[number - 1]):
+            index = batch.events[number - 1][cursor - 1]
             reason = f"{self.traces.place(index)}: TLC cannot evaluate this event: {reason}"
+        elif number > len(batch.events):
+            reason = f"the canary's value breaks the spec; choose a field that is only compared: {reason}"
         return f"TLC did not finish: {reason}"
 
     def _locate(self, replayed: Replayed) -> None:
         """Find where each refused trace was refused: replay it again, printing the cursor of every state."""
-        keys: list[int] = []
+        located: list[int] = []
         events = 0
-        for key in replayed.refused:
-            events += len(self._behaviours[key])
-            if events > LOCATED_EVENTS_MAX and keys:
+        for segment in self._refused:
+            events += len(self._segments[segment].indices)
+            if events > LOCATED_EVENTS_MAX and located:
                 replayed.notes.append(
-                    f"{len(replayed.refused)} traces were refused; where, was looked for in the first {len(keys)}"
+                    f"{len(self._refused)} traces were refused; where, was looked for in the first {len(located)}"
                 )
                 break
-            keys.append(key)
-        if not keys:
+            located.append(segment)
+        if not located:
             return
-        packed = [self.packed(key) for key in keys]
+        packed = [self._pack(self._segments[segment]) for segment in located]
         outcome, batch = self.run_beside(packed, LOCATOR, 'At == PrintT(<<"AT", trace, cursor>>)', "CONSTRAINT At")
         if outcome.error is not None:
             replayed.troubles.append(self._trouble(batch, outcome))
@@ -225,24 +280,26 @@ class Replay:
             if match := _AT.match(line):
                 number = int(match[1])
                 last[number] = max(last.get(number, 0), int(match[2]))
-        for number, key in enumerate(keys, start=1):
-            place = last[number] - 1
-            if place >= len(self._behaviours[key]):
-                raise CannotCheck(f"TLC refused the trace of {self.traces.keys[key]!r} once and accepted it once")
-            replayed.refused[key] = place
+        for number, (segment, trace) in enumerate(zip(located, packed, strict=True), start=1):
+            name = self.traces.keys[trace.key]
+            if number not in last:
+                raise CannotCheck(f"the trace of {name!r} has no initial state: the initial predicate is false")
+            if last[number] > len(trace.rows):
+                raise CannotCheck(f"TLC refused the trace of {name!r} once and accepted it once")
+            self._refused[segment] = last[number] - 1
 
     def _expected(self, replayed: Replayed) -> int:
         """How many distinct states there must be: one for each accepted event, and each trace's first."""
         expected = 0
         for batch, _ in self._running:
-            for key, length in zip(batch.keys, batch.lengths, strict=True):
-                place = replayed.refused.get(key, length)
+            for segment, events in zip(batch.segments, batch.events, strict=True):
+                place = self._refused.get(segment, len(events))
                 if place is None:
                     return replayed.distinct  # not all were located, so there is no number to compare with
                 expected += place + 1
             if batch.canary is not None:
                 corrupted = len(batch.canary.rows) - 1
-                place = replayed.refused.get(batch.canary.key)
+                place = self._refused.get(batch.canary_segment)
                 expected += min(corrupted, corrupted if place is None else place) + 1
         return expected
 
@@ -250,20 +307,21 @@ class Replay:
         """The indices of one key's events, in the order in which they were replayed."""
         return self._behaviours[key]
 
-    def packed(self, key: int, events: int | None = None) -> PackedTrace:
-        """Pack one key's trace again, or only its first events."""
-        indices = self._behaviours[key][:events]
-        return self.packer.pack(key, indices, self.packer.records(indices))
+    def packed(self, key: int, place: int) -> PackedTrace:
+        """Pack one key's trace again, from the start of a segment up to and including the event at `place`."""
+        after = bisect_left(self._segments, (key, max(place, 1)), key=lambda segment: (segment.key, segment.offset))
+        segment = self._segments[after - 1]
+        return self._pack(segment, place + 1 - segment.offset)
 
     def run_beside(
         self, packed: Sequence[PackedTrace], name: str, definitions: str, config: str
     ) -> tuple[tlc.Outcome, Batch]:
         """Run TLC on these traces with a module that extends the trace module by some definitions."""
-        batch = self._folder([trace.key for trace in packed], packed)
+        batch = self._folder(packed)
         self._write_data(batch.folder, packed)
         text = f"---- MODULE {name} ----\nEXTENDS {self.manifest.trace_module}\n{definitions}\n====\n"
         (batch.folder / f"{name}.tla").write_text(text, encoding="utf-8")
-        whole = self.manifest.trace_config.read_text(encoding="utf-8") + f"\n{config}\n"
+        whole = f"{self.driver.config}\n{config}\n"
         (batch.folder / f"{name}.cfg").write_text(whole, encoding="utf-8")
         return self._run(batch, name), batch
 
@@ -282,26 +340,15 @@ def _partition(lengths: Sequence[int], jvms: int) -> Iterator[list[int]]:
     return (keys for keys in batches if keys)
 
 
-def _canary(canaries: Sequence[Canary], packer: Packer, packed: Sequence[PackedTrace]) -> PackedTrace | None:
-    """The shortest prefix of a trace that ends with an event to corrupt, with that event corrupted."""
-    for canary in canaries:
-        number = packer.numbers[canary.event]
-        column = 2 + list(packer.manifest.kinds[canary.event].fields).index(canary.field)
-        best: tuple[int, PackedTrace] | None = None
-        for trace in packed:
-            limit = len(trace.rows) if best is None else min(best[0], len(trace.rows))
-            place = next((place for place in range(limit) if trace.rows[place][0] == number), None)
-            if place is not None:
-                best = (place, trace)
-        if best is None:
-            continue
-        place, trace = best
-        rows = trace.rows[: place + 1]
-        domain = packer.manifest.kinds[canary.event].fields[canary.field]
-        rows[place] = [*rows[place]]
-        rows[place][column] = packer.ordinals.another(domain, rows[place][column])
-        return PackedTrace(trace.key, trace.indices[: place + 1], rows, trace.params)
-    return None
+def _last_state(outcome: tlc.Outcome) -> str:
+    """The state in which TLC stopped. An initial state is only part of a message."""
+    return outcome.behaviour[-1] if outcome.behaviour else "\n".join(outcome.log)
+
+
+def _position(state: str) -> tuple[int, int]:
+    """The trace and the cursor of a state that TLC printed; 0 if it has none."""
+    found = dict(_VARIABLE.findall(state))
+    return int(found.get("trace", 0)), int(found.get("cursor", 0))
 
 
 def _probability(text: str) -> float:

@@ -1,9 +1,9 @@
 """Reads a little TLA+ source: modules that extend each other, their definitions, and flat lists of conjuncts.
 
 TLC can evaluate the i-th conjunct of a definition by name (`Op(x)!i`, section 17 of "TLA+2: A Preliminary Guide"), but
-cannot report its text. So actions must be written as flat lists `/\\ a /\\ b`, with each conjunct on a new line, and
-definitions must begin in the first column. Nothing more is understood here, and no verdict depends on it: it only
-serves explanations.
+cannot report its text. Definitions must begin in the first column to be found. Formulas other than flat lists
+`/\\ a /\\ b` are left to checker/tla_formula.py. A verdict depends only on the lists of variables and constants, and
+TLC stops if one is missing there.
 """
 
 import re
@@ -12,10 +12,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from checker.libraries import module_texts
+
 COMPARISONS: Final = ("\\subseteq", "\\notin", "\\in", "/=", ">=", "<=", "=<", "=", "#", ">", "<")
 _CONNECTIVES: Final = ("\\/", "/\\", "<=>", "=>", "~", "\\A", "\\E", "IF", "CASE", "LET", "==")
 _TOKEN = re.compile(
-    r'"[^"]*"|<<|>>|<=>|=>|==|\|->|:>|@@|\\/|/\\|\\[A-Za-z]+|/=|>=|<=|=<|\.\.|[A-Za-z_][A-Za-z0-9_]*|[^\s]'
+    r'"(?:[^"\\]|\\.)*"'
+    r"|<<|>>|<=>|=>|==|\|->|->|:>|@@|\\/|/\\|\\[A-Za-z]+|/=|>=|<=|=<|\.\.|[A-Za-z_][A-Za-z0-9_]*|[^\s]"
 )
 _DEFINITION = re.compile(r"^([A-Za-z_]\w*)(?:\(([^()=]*)\))?\s*==(?!=)[ ]?", re.MULTILINE)
 _SECTION = re.compile(
@@ -23,8 +26,10 @@ _SECTION = re.compile(
     r"|LOCAL\b|INSTANCE\b|RECURSIVE\b)",
     re.MULTILINE,
 )
-_EXTENDS = re.compile(r"^EXTENDS\s+([\w\s,]+?)(?=\n\s*\n|\n[A-Z-]|\Z)", re.MULTILINE)
-_VARIABLES = re.compile(r"^VARIABLES?\b([\w\s,]+?)(?=\n\S|\Z)", re.MULTILINE)
+_NAMES: Final = r"\s+(\w+(?:\([_, ]*\))?(?:\s*,\s*\w+(?:\([_, ]*\))?)*)"
+_EXTENDS = re.compile(rf"^ *EXTENDS{_NAMES}", re.MULTILINE)
+_VARIABLES = re.compile(rf"^ *VARIABLES?{_NAMES}", re.MULTILINE)
+_CONSTANTS = re.compile(rf"^ *CONSTANTS?{_NAMES}", re.MULTILINE)
 _PRIMED = re.compile(r"[\w\])]'|\bUNCHANGED\b")
 _CALL = re.compile(r"^([A-Za-z_]\w*)\((.*)\)$", re.DOTALL)
 _QUANTIFIED = re.compile(r"^\\A\s+(\w+)\s+\\in\s+([^:]+?)\s*:\s*(.*)$", re.DOTALL)
@@ -44,6 +49,7 @@ class Definition:
     module: str
     lines: tuple[range, ...]
     words: frozenset[str]
+    body: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +59,7 @@ class Source:
     definitions: Mapping[str, Definition]
     variables: tuple[str, ...]
     modules: frozenset[str]
+    constants: tuple[str, ...]
 
     def used_by(self, names: Iterable[str]) -> frozenset[str]:
         """The definitions among these names, and all that they mention, directly or through others."""
@@ -64,27 +71,36 @@ class Source:
             waiting |= (self.definitions.keys() & self.definitions[name].words) - used
         return frozenset(used)
 
+    def is_action(self, text: str, inside: frozenset[str] = frozenset()) -> bool:
+        """Does a formula refer to the next state, itself or through definitions other than those it is `inside`?"""
+        names = (self.definitions.keys() & (token for _, token in tokens(text))) - inside
+        return has_prime(text) or any(self.is_action(self.definitions[name].body, inside | names) for name in names)
+
 
 def read(folder: Path, module: str) -> Source:
     """Read a module and the modules that it extends, if they are in the same folder."""
+    return parse(module_texts([folder]), module)
+
+
+def parse(texts: Mapping[str, str], module: str) -> Source:
+    """Parse a module and the modules that it extends, as far as `texts` has them by name."""
     definitions: dict[str, Definition] = {}
-    variables: list[str] = []
+    variables: dict[str, None] = {}
+    constants: dict[str, None] = {}
     waiting, seen = [module], {module}
     while waiting:
         name = waiting.pop()
-        path = folder / f"{name}.tla"
-        if not path.is_file():
-            continue
-        text = without_comments(path.read_text(encoding="utf-8"))
+        text = without_comments(texts.get(name, "")).partition("\n====")[0]
         definitions.update((definition.name, definition) for definition in _definitions(text, name))
-        for declared in _VARIABLES.finditer(text):
-            variables.extend(each for each in re.findall(r"\w+", declared[1]) if each not in variables)
-        for extended in _EXTENDS.finditer(text):
-            for other in re.findall(r"\w+", extended[1]):
-                if other not in seen:
-                    seen.add(other)
-                    waiting.append(other)
-    return Source(definitions, tuple(variables), frozenset(seen))
+        variables |= _declared(_VARIABLES, text)
+        constants |= _declared(_CONSTANTS, text)
+        waiting.extend(other for other in _declared(_EXTENDS, text) if other not in seen)
+        seen.update(waiting)
+    return Source(definitions, tuple(variables), frozenset(seen), tuple(constants))
+
+
+def _declared(declaration: re.Pattern[str], text: str) -> dict[str, None]:
+    return {name: None for names in declaration.findall(text) for name in re.findall(r"\w+", names) if name != "_"}
 
 
 def without_comments(text: str) -> str:
@@ -128,6 +144,7 @@ def _definitions(text: str, module: str) -> Iterator[Definition]:
             module,
             tuple(range(first + lines.start, first + lines.stop) for _, lines in conjuncts),
             frozenset(re.findall(r"\w+", body)),
+            body,
         )
 
 

@@ -78,6 +78,8 @@ def _value(tokens: list[str], at: int) -> tuple[Value, int]:
         return token == "TRUE", at + 1
     if token.startswith('"'):
         return Text(token[1:-1]), at + 1
+    if token.isidentifier():  # a model value
+        return Text(token), at + 1
     raise ValueError(token)
 
 

@@ -22,6 +22,7 @@ from typing import Final, Protocol
 
 from checker import class_archive
 from checker.errors import CannotCheck
+from checker.libraries import write_modules
 
 JAR_VARIABLE = "TLA2TOOLS_JAR"
 TLC_CLASS = "tlc2/TLC.class"
@@ -49,7 +50,7 @@ class Tool:
     options: tuple[str, ...] = ()
     java_options: tuple[str, ...] = ()
 
-    def replay(self, module: Path, libraries: Path, heap_mb: int, timeout_s: float | None) -> "Outcome":
+    def replay(self, module: Path, libraries: Sequence[Path], heap_mb: int, timeout_s: float | None) -> "Outcome":
         """See Replayer."""
         config = module.with_suffix(".cfg")
         return run(
@@ -60,7 +61,7 @@ class Tool:
             heap_mb=heap_mb,
             is_short=True,
             timeout_s=timeout_s,
-            libraries=[libraries],
+            libraries=libraries,
         )
 
     def stop(self) -> None:
@@ -71,7 +72,7 @@ class Tool:
 class Replayer(Protocol):
     """Runs TLC on traces, here (a Tool) or on a cluster (checker/cluster_tlc.py). Thread-safe."""
 
-    def replay(self, module: Path, libraries: Path, heap_mb: int, timeout_s: float | None) -> "Outcome":
+    def replay(self, module: Path, libraries: Sequence[Path], heap_mb: int, timeout_s: float | None) -> "Outcome":
         """Run TLC on a trace module, with the configuration of the same name beside it, and wait for it.
 
         Modules that are not beside it are in `libraries`. Raises CannotCheck as `run` does.
@@ -201,8 +202,8 @@ def run(
     `is_short` means that parsing is most of the cost, as with up to SHORT_STATES_MAX states. With `walks`, TLC takes
     random walks instead of searching all states.
 
-    `libraries` are further directories with modules; the module's own directory is always searched first. The JVM is
-    gone when this returns or raises. Raises CannotCheck if a file is missing or Java cannot start.
+    `libraries` are further directories and jars with modules; the module's own directory is always searched first. The
+    JVM is gone when this returns or raises. Raises CannotCheck if a file is missing or Java cannot start.
     """
     for path in (module, config):
         if not path.is_file():
@@ -241,16 +242,20 @@ def _command(
     scratch: Path,
 ) -> list[str]:
     machine = _SHORT_RUN if is_short else ("-XX:+UseParallelGC",)
+    jars = [str(path.resolve()) for path in libraries if path.is_file()]
+    if jars:  # TLC would search all directories first; it still needs the jars for operators written in Java
+        libraries = [write_modules(libraries, scratch / "libraries")]
     return [
         str(tool.java),
         *machine,
         *tool.java_options,
         f"-Xmx{heap_mb}m",
+        "-Xss64m",  # recursive operators, such as folds over a long log
         # TLC unpacks the standard modules here under fixed names and deletes them, so two TLCs must not share it.
         f"-Djava.io.tmpdir={scratch}",
         *([f"-DTLA-Library={os.pathsep.join(str(path.resolve()) for path in libraries)}"] if libraries else []),
         "-cp",
-        str(tool.jar),
+        os.pathsep.join([str(tool.jar), *jars]),
         "tlc2.TLC",
         "-tool",
         "-nowarning",

@@ -12,7 +12,8 @@ EXIT_CODES: Final[dict[Status, int]] = {"accepted": 0, "refused": 1, "unchecked"
 class Conjunct(msgspec.Struct, frozen=True):
     """One condition of the action that refused an event: its text in the spec, whether it holds, and both sides.
 
-    `holds` is None if TLC could not evaluate it; `left` and `right` are empty if it is not a comparison.
+    `holds` is None if TLC could not evaluate it; `left` and `right` are empty if it is not a comparison. If they are
+    compound values, `differences` says where they differ.
     """
 
     text: str
@@ -20,6 +21,7 @@ class Conjunct(msgspec.Struct, frozen=True):
     left: str = ""
     right: str = ""
     of: str = ""
+    differences: list[str] = []
 
 
 class Refusal(msgspec.Struct, frozen=True, kw_only=True):
@@ -27,7 +29,8 @@ class Refusal(msgspec.Struct, frozen=True, kw_only=True):
 
     `position` counts from 1. The first few refusals are explained in full; the others have their conjuncts up to the
     first false one, and no state.
-    `rule` is set if the event was refused not by TLC, but by a rule on causes and on what messages carry.
+    `rule` is set if the event was refused not by TLC, but by a rule on causes and on what messages carry, or
+    by an invariant.
     """
 
     key: str

@@ -15,14 +15,13 @@ from typing import Final
 
 from checker import manifest as manifests
 from checker import tlc
+from checker.behaviours import behaviours_of, read_traces
 from checker.coverage import never_taken
 from checker.errors import CannotCheck
-from checker.load import Traces, load
+from checker.load import Traces
 from checker.manifest import Manifest
-from checker.order import linear_extension
 from checker.replay import Replay, Replayed
 from checker.run_file import RunFile, manifest_of, read_run_file
-from checker.split import by_key
 from checker.verdict import Refusal, Verdict
 
 REAL_TIME: Final = (
@@ -34,7 +33,8 @@ REAL_TIME: Final = (
 class Options:
     """How to judge a run; None means the default. `order_seed` picks a random linear extension of the causal order.
 
-    `cluster` is the address of a Dask scheduler whose workers run TLC, instead of this machine.
+    `cluster` is the address of a Dask scheduler whose workers run TLC, instead of this machine. `libraries` are
+    searched for modules before those of the manifest.
     """
 
     manifest: Path | None = None
@@ -43,6 +43,7 @@ class Options:
     timeout_s: float | None = None
     order_seed: int | None = None
     cluster: str | None = None
+    libraries: tuple[Path, ...] = ()
 
 
 class Stages:
@@ -116,20 +117,22 @@ def _replayer(options: Options) -> Iterator[tuple[tlc.Replayer, int]]:
 
 
 def _verify(run_dir: Path, options: Options, verdict: Verdict, stages: Stages, tool: tlc.Replayer, jvms: int) -> None:
-    manifest = manifests.read(options.manifest or manifest_of(run_dir))
+    manifest = manifests.read(options.manifest or manifest_of(run_dir), options.libraries)
     verdict.spec = manifest.name
     run = read_run_file(run_dir)
     verdict.run = run.id or verdict.run
-    if not (run_dir / "run.json").is_file():
+    if manifest.order.by == "clock":
+        verdict.notes.append("events are ordered by clock where no cause orders them: skew can refuse a correct run")
+    if manifest.log is None and not (run_dir / "run.json").is_file():
         verdict.notes.append("there is no run.json, so nothing shows that the records are whole, or how the run ended")
     if not run.adequate:
         verdict.reasons.extend(f"the run is inadequate: {reason}" for reason in run.inadequate or ["it says no more"])
     verdict.problems.extend(run.problems)
     with stages.stage("load"):
-        traces = load(run_dir, manifest)
+        traces = read_traces(run_dir, manifest)
         verdict.notes.extend((*run.unchecked, *traces.notes))
     with stages.stage("order"):
-        behaviours = by_key(traces, linear_extension(traces, options.order_seed))
+        behaviours = behaviours_of(traces, manifest, options.order_seed)
     verdict.events = sum(map(len, behaviours))
     verdict.traces = len(behaviours)
     if verdict.events == 0:

@@ -19,7 +19,7 @@ LISTED_MAX = 50  # refusals and faults listed in the summary; verdict.json has a
 
 
 def verify_command(
-    run: Annotated[Path, typer.Argument(help="The run directory: traces/*.ndjson, run.json, history.ndjson.")],
+    run: Annotated[Path, typer.Argument(help="The run directory (traces/*.ndjson, run.json), or a log.")],
     manifest: Annotated[
         Path | None, typer.Option("--manifest", help="The spec's manifest.", show_default="the run's, or spec/*.toml")
     ] = None,
@@ -29,6 +29,9 @@ def verify_command(
     as_json: Annotated[bool, typer.Option("--json", help="Print the verdict as JSON and nothing else.")] = False,
     junit: Annotated[Path | None, typer.Option("--junit", help="Write a JUnit XML file too.")] = None,
     tlc_jar: Annotated[Path | None, typer.Option("--tlc-jar", help="The tla2tools.jar to use.")] = None,
+    libraries: Annotated[
+        list[Path] | None, typer.Option("--library", help="A folder or jar with TLA+ modules; may be repeated.")
+    ] = None,
     seed_order: Annotated[
         int | None, typer.Option("--seed-order", help="Replay a random linear extension of the causal order.")
     ] = None,
@@ -54,7 +57,7 @@ def verify_command(
              checker verify runs/big --cluster tcp://10.0.0.5:8786
     """
     console = Terminal(stderr=as_json)
-    options = Options(manifest, tlc_jar, jvms, timeout_s, seed_order, cluster)
+    options = Options(manifest, tlc_jar, jvms, timeout_s, seed_order, cluster, tuple(libraries or ()))
     with console.status("") as status:
         verdict = verify(run, options, lambda stage: status.update(f"{stage} …"))
     _write(verdict, run, out, junit)

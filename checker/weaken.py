@@ -13,7 +13,6 @@ Whatever is left out can add a survivor, but never hide one.
 """
 
 import re
-import shutil
 import tempfile
 import threading
 import tomllib
@@ -27,13 +26,13 @@ from typing import Final
 import msgspec
 
 from checker import tla_source, tlc
+from checker.behaviours import behaviours_of, read_traces
+from checker.driver import driver_of, source_of
 from checker.errors import CannotCheck
-from checker.load import load
+from checker.libraries import write_modules
 from checker.manifest import Manifest
 from checker.model import Model, sections
-from checker.order import linear_extension
 from checker.pack import Packer
-from checker.split import by_key
 from checker.trace_data import data_module
 from checker.weakenings import Weakening, switched, weakened
 
@@ -143,13 +142,13 @@ class Corpus:
         self._tool = tool
         self._manifest = manifest
         self._timeout_s = timeout_s
-        self._traces = load(run, manifest)
+        self._traces = read_traces(run, manifest)
         self._behaviours = {
-            key: indices for key, indices in enumerate(by_key(self._traces, linear_extension(self._traces))) if indices
+            key: indices for key, indices in enumerate(behaviours_of(self._traces, manifest)) if indices
         }
         if not self._behaviours:
             raise CannotCheck(f"{run}: there is no trace of {manifest.name} here")
-        source = tla_source.read(manifest.modules, manifest.trace_module)
+        source = source_of(manifest)
         self._operators = {
             self._traces.kinds.index(name): source.used_by([kind.replay]) for name, kind in manifest.kinds.items()
         }
@@ -283,7 +282,7 @@ def _write_switched(
     folder: Path, manifest: Manifest, weakenings: dict[int, Weakening], traces: dict[int, list[int]], every_state: bool
 ) -> None:
     """Write the spec with a switch that selects a weakening, and a trace module that tries each on its traces."""
-    _copy_modules(manifest.modules, folder)
+    write_modules(manifest.search_path, folder)
     by_module: dict[str, list[tuple[int, Weakening]]] = {}
     for number, weakening in weakenings.items():
         by_module.setdefault(weakening.module, []).append((number, weakening))
@@ -291,7 +290,9 @@ def _write_switched(
         path = folder / f"{module}.tla"
         path.write_text(switched(path.read_text(encoding="utf-8"), own, SWITCH, SWITCH_MODULE), encoding="utf-8")
     (folder / f"{SWITCH_MODULE}.tla").write_text(f"---- MODULE {SWITCH_MODULE} ----\nVARIABLE {SWITCH}\n====\n")
-    config = dict(sections(manifest.trace_config.read_text(encoding="utf-8")))
+    config = dict[str, str]()
+    for keyword, body in sections(driver_of(manifest).config):
+        config[keyword] = f"{config.get(keyword, '')}{body}\n"
     init, step = _init_and_next(manifest, config)
     view = config.get("VIEW", "").strip()
     trials = "".join(
@@ -371,7 +372,7 @@ class ModelJudge:
     def _weakened(self, model: Model, weakening: Weakening) -> tuple[str, str]:
         with tempfile.TemporaryDirectory(prefix="weaken-") as scratch:
             folder = Path(scratch)
-            _copy_modules(model.module.parent, folder)
+            write_modules([model.module.parent], folder)
             path = folder / f"{weakening.module}.tla"
             path.write_text(weakened(path.read_text(encoding="utf-8"), weakening), encoding="utf-8")
             outcome = self._check(model, folder)
@@ -406,11 +407,6 @@ def _operators(model: Model) -> set[tuple[str, str]]:
     config = sections(model.config.read_text(encoding="utf-8"))
     names = [body.strip() for keyword, body in config if keyword in ("SPECIFICATION", "NEXT")]
     return {(source.definitions[name].module, name) for name in source.used_by(names)}
-
-
-def _copy_modules(modules: Path, folder: Path) -> None:
-    for module in modules.glob("*.tla"):
-        shutil.copy(module, folder)
 
 
 # -- judging ----------------------------------------------------------------------------------------------------------

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from checker import tla_source
+from checker.driver import source_of
 from checker.errors import CannotCheck
 from checker.manifest import Manifest
 
@@ -53,7 +54,7 @@ class Weakening:
 
 def weakenings(manifest: Manifest) -> list[Weakening]:
     """All weakenings of a spec, in manifest order. Raises CannotCheck if an operator is not a flat list."""
-    source = tla_source.read(manifest.modules, manifest.trace_module)
+    source = source_of(manifest)
     return [
         Weakening(operator.name, conjunct, part, instead, weak, operator.module, lines)
         for operator in operators(manifest, source)
@@ -88,6 +89,8 @@ def switched(text: str, weakenings: Sequence[tuple[int, Weakening]], switch: str
 
 def operators(manifest: Manifest, source: tla_source.Source) -> list[tla_source.Definition]:
     """The operators that replay events, and the actions that they apply, each once."""
+    if manifest.spec is not None:
+        raise CannotCheck(f"{manifest.path}: has [spec], but this command needs a trace_module written by hand")
     found: dict[str, tla_source.Definition] = {}
     waiting = [kind.replay for kind in manifest.kinds.values()]
     for name in waiting:

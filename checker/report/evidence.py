@@ -11,6 +11,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from checker.load import ONLY_KEY
 from checker.operations import Operation
 
 SAMPLED_EVENTS_MAX: Final = 1500
@@ -93,14 +94,14 @@ class Evidence:
 
     def events_of(self, key: str) -> list[TraceEvent]:
         """The events that name this key, by file and line: the first of each file, at most KEY_EVENTS_MAX in all."""
-        needle = msgspec.json.encode(key)
+        needle = b"" if key == ONLY_KEY else msgspec.json.encode(key)
         files = self.trace_files()
         events: list[TraceEvent] = []
         for path in files:
             left = KEY_EVENTS_MAX // len(files)
             with path.open("rb") as lines:
                 for line in lines:
-                    if needle in line and (event := self._event(line)) and key in event.fields.values():
+                    if needle in line and (event := self._event(line)) and key in (ONLY_KEY, *event.fields.values()):
                         events.append(event)
                         left -= 1
                         if left == 0:

@@ -98,7 +98,7 @@ def render(verdict: Verdict, run_dir: Path) -> str:
 
 def summarize(verdict: Verdict, evidence: Evidence) -> Summary:
     """The verdict in words and a few numbers."""
-    bad_states = verdict.distinct_states != verdict.expected_states
+    bad_states = verdict.distinct_states != verdict.expected_states and verdict.status != "accepted"
     operations = evidence.run.operations
     outcomes = [f"{operations[name]:,} {name}" for name in ("ok", "failed", "unknown") if operations.get(name)]
     bit = sum(fault.bit for fault in evidence.faults)

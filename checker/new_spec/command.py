@@ -1,0 +1,74 @@
+"""`checker new-spec`: its options, and what it prints."""
+
+import shlex
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from checker import tlc
+from checker.errors import CannotCheck
+from checker.new_spec import outline as outlines
+from checker.new_spec.skeleton import MANIFEST, RUN, Skeleton
+from checker.new_spec.walk import walk
+from checker.terminal import Terminal, echo, echo_json
+
+
+def new_spec_command(
+    module: Annotated[Path, typer.Argument(help="The spec: a .tla file. It is not changed.")],
+    out: Annotated[Path | None, typer.Option(help="The folder to write.", show_default="MODULE-trace")] = None,
+    config: Annotated[
+        Path | None, typer.Option(help="A TLC configuration: constants, invariants.", show_default="MODULE.cfg")
+    ] = None,
+    constant: Annotated[
+        list[str] | None, typer.Option(metavar="NAME=VALUE", help="A constant's value, in TLA+; may be repeated.")
+    ] = None,
+    library: Annotated[
+        list[Path] | None, typer.Option(help="A folder or jar with modules that it extends; may be repeated.")
+    ] = None,
+    as_json: Annotated[bool, typer.Option("--json", help="Print the result as JSON and nothing else.")] = False,
+) -> None:
+    """Write a manifest, a trace module, a canary and a first run for a spec.
+
+    Each action of the next-state relation becomes a kind of event. The first run
+    is a behaviour that TLC found: it shows what your program has to log.
+
+    \b
+    Example: checker new-spec Lock.tla --constant 'Client={"a", "b"}'
+    """
+    folder = out or Path(f"{module.stem}-trace")
+    try:
+        if folder.is_file() or any(folder.glob("*")):
+            raise CannotCheck(f"{folder}: exists and is not empty; name another folder with --out")
+        outline = outlines.read(module, config, _constants(constant or ()), library or ())
+        with Terminal(stderr=True).status("simulating …"):
+            files = Skeleton(outline, walk(tlc.locate(), outline)).files(folder)
+        _write(files)
+    except (CannotCheck, OSError) as error:
+        echo(str(error), err=True)
+        raise typer.Exit(2) from error
+    events = [action.name for action in outline.actions]
+    guessed = {name: outline.constants[name] for name in outline.guessed}
+    verify = shlex.join(["checker", "verify", str(folder / RUN), "--manifest", str(folder / MANIFEST)])
+    if as_json:
+        echo_json({"files": sorted(map(str, files)), "events": events, "guessed": guessed, "next": verify})
+        return
+    lines = [f"wrote {path}" for path in sorted(files)] + [f"guessed {name} = {text}" for name, text in guessed.items()]
+    echo("\n".join([*lines, f"events: {', '.join(events)}", f"next: {verify}"]))
+
+
+def _constants(options: Sequence[str]) -> dict[str, str]:
+    constants = {}
+    for option in options:
+        name, _, value = map(str.strip, option.partition("="))
+        if not name.isidentifier() or not value:
+            raise CannotCheck(f"--constant {option!r}: write NAME=VALUE, such as MaxTerm=3")
+        constants[name] = value
+    return constants
+
+
+def _write(files: Mapping[Path, str]) -> None:
+    for path, text in files.items():
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text, encoding="utf-8")

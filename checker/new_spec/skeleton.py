@@ -1,0 +1,158 @@
+"""The files that `checker new-spec` writes: a manifest, a trace module, and a behaviour of the spec as a first run.
+
+An event has the parameters of its action, and the new values of the variables that it changed. Of a variable that is a
+function of the nodes, it has only its own node's value, because that is all a real node could log.
+"""
+
+import json
+import os
+import re
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from jinja2 import Environment, PackageLoader, StrictUndefined
+
+from checker.driver import conjunction, hanging
+from checker.errors import CannotCheck
+from checker.literals import as_json
+from checker.load import COMMON_FIELDS
+from checker.logs import ONLY_NODE
+from checker.new_spec.outline import Action, Outline
+from checker.new_spec.walk import Taken
+from checker.tla_value import parse
+
+MANIFEST: Final = "manifest.toml"
+RUN: Final = "first-run"
+
+
+class Skeleton:
+    """Decides what the events of a spec look like, from its outline and one behaviour."""
+
+    def __init__(self, outline: Outline, steps: Sequence[Taken]) -> None:
+        self._outline = outline
+        self._steps = steps
+        self._node_set, self._nodes = _nodes(outline)
+        states = [steps[0].before, *(step.after for step in steps)]
+        self._per_node = [
+            name
+            for name in outline.source.variables
+            if all(isinstance(state[name], dict) and set(state[name]) == set(self._nodes) for state in states)
+        ]
+
+    def files(self, folder: Path) -> dict[Path, str]:
+        """The text of each file that belongs in the folder."""
+        outline = self._outline
+        templates = Environment(
+            loader=PackageLoader("checker", "new_spec"),
+            undefined=StrictUndefined,
+            trim_blocks=True,
+            keep_trailing_newline=True,
+        )
+        templates.filters["toml"] = _toml
+        manifest = templates.get_template("manifest.toml.j2").render(
+            outline=outline,
+            libraries=[os.path.relpath(library.resolve(), folder.resolve()) for library in outline.folders],
+            observed={_field(name): name + "[e.node]" * (name in self._per_node) for name in outline.source.variables},
+            events={each.name: [f for f in self._fields(each).values() if f != "node"] for each in outline.actions},
+            canaries=self._canaries(),
+        )
+        operators = {
+            f"Replay{action.name}({_event_name(action)})": hanging(self._replay(action), 4)
+            for action in outline.actions
+        }
+        module = templates.get_template("Trace.tla.j2").render(module=outline.module, operators=operators)
+        files = {folder / MANIFEST: manifest, folder / f"{outline.module}Trace.tla": module}
+        for event in self._events():
+            path = folder / RUN / "traces" / f"{event['node']}.1.ndjson"
+            files[path] = files.get(path, "") + json.dumps(event) + "\n"
+        return files
+
+    def _fields(self, action: Action) -> dict[str, str]:
+        """The field for each parameter. The first that ranges over the nodes is the node of the event."""
+        node = next((name for name, members in action.bounds if members.strip() == self._node_set), None)
+        return {name: "node" if name == node else _field(name) for name, _ in action.bounds}
+
+    def _replay(self, action: Action) -> str:
+        fields = self._fields(action)
+        formulas = [f"{name} \\in {hanging(members, len(name) + 5)}" for name, members in action.bounds]
+        formulas.append(action.formula)
+        if not fields or not any("\n" in formula.strip() for formula in formulas):
+            return _renamed(
+                conjunction(formulas), {name: f"{_event_name(action)}.{field}" for name, field in fields.items()}
+            )
+        # Longer names would break the alignment of the lines.
+        names = "\n    ".join(f"{name} == {_event_name(action)}.{field}" for name, field in fields.items())
+        return f"LET {names}\nIN  {hanging(conjunction(formulas), 4)}"
+
+    def _node(self, step: Taken) -> str:
+        named = [step.parameters[name] for name, field in self._fields(step.action).items() if field == "node"]
+        changed = [
+            n for n in self._nodes if any(step.before[name][n] != step.after[name][n] for name in self._per_node)
+        ]
+        return str([*named, *changed, *self._nodes][0])
+
+    def _changes(self, step: Taken) -> dict[str, Any]:
+        node = self._node(step)
+        changed = {name: value for name, value in step.after.items() if value != step.before[name]}
+        return {_field(name): value[node] if name in self._per_node else value for name, value in changed.items()}
+
+    def _events(self) -> Iterator[dict[str, Any]]:
+        counts: Counter[str] = Counter()
+        last = self._node(self._steps[0])
+        for time_ms, step in enumerate(self._steps):
+            node = self._node(step)
+            counts[node] += 1
+            head = {"node": node, "incarnation": 1, "seq": counts[node], "time_ms": time_ms, "event": step.action.name}
+            cause = [] if node == last else [f"{last}.1.{counts[last]}"]
+            parameters = {field: step.parameters[name] for name, field in self._fields(step.action).items()}
+            yield head | {"cause": cause} | parameters | self._changes(step)
+            last = node
+
+    def _canaries(self) -> dict[str, str]:
+        """A logged variable for each action. Numbers and strings come first: the other Boolean may be allowed too."""
+        logged = [
+            (type(value) not in (int, str), isinstance(value, bool), step.action.name, field)
+            for step in self._steps
+            for field, value in self._changes(step).items()
+            if value is not None
+        ]
+        if not logged:
+            raise CannotCheck(f"the steps of {self._outline.module} set no value that a canary could corrupt")
+        canaries: dict[str, str] = {}
+        for _, _, action, field in sorted(logged):
+            canaries.setdefault(action, field)
+        return canaries
+
+
+def _nodes(outline: Outline) -> tuple[str | None, list[str]]:
+    """The constant set of names that the first parameters of most actions range over, and its members."""
+    for name, _ in Counter(action.bounds[0][1].strip() for action in outline.actions if action.bounds).most_common():
+        match as_json(parse(outline.constants.get(name, ""))):
+            case {"#set": list(nodes)} if nodes and all(
+                isinstance(n, str) and re.fullmatch(r"[\w-]+", n) for n in nodes
+            ):
+                return name, nodes
+    return None, [ONLY_NODE]
+
+
+def _event_name(action: Action) -> str:
+    """TLA+ does not let a bound name hide another."""
+    return "traceEvent" if "e" in dict(action.bounds) or re.search(r"\be\b", action.formula) else "e"
+
+
+def _renamed(formula: str, names: Mapping[str, str]) -> str:
+    skipped = r'"[^"]*"|\.\.|[.\\]\w+|\w+\s*\|->'  # strings, operators and the fields of records
+    return re.sub(rf"{skipped}|\w+", lambda word: names.get(word[0], word[0]), formula)
+
+
+def _field(name: str) -> str:
+    return f"spec_{name}" if name in COMMON_FIELDS or not name[0].isalpha() else name
+
+
+def _toml(text: str) -> str:
+    """A TOML string; a literal one where that saves escapes."""
+    return (
+        f"'{text}'" if '"' in text and "'" not in text and text.isprintable() else json.dumps(text, ensure_ascii=False)
+    )

@@ -1,0 +1,83 @@
+"""A short behaviour of a spec, by TLC's simulation, with the action and the parameters of each step."""
+
+import re
+import tempfile
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final, cast
+
+from checker import driver, tlc
+from checker.errors import CannotCheck
+from checker.libraries import COMMUNITY
+from checker.literals import NULL, as_json
+from checker.new_spec.outline import Action, Outline
+from checker.tla_value import parse
+
+WALKS: Final = tlc.Walks(count=10, length=25, seed=1)
+TIMEOUT_S: Final = 120.0
+_STATE: Final = re.compile(r'^<<\s*"STATE",')
+
+
+@dataclass(frozen=True, slots=True)
+class Taken:
+    """One step. All values are JSON."""
+
+    action: Action
+    parameters: Mapping[str, Any]
+    before: Mapping[str, Any]
+    after: Mapping[str, Any]
+
+
+def walk(tool: tlc.Tool, outline: Outline) -> list[Taken]:
+    """Of a few random behaviours, the one with the most different actions. Raises CannotCheck if TLC finds none."""
+    outcome = _simulate(tool, outline)
+    guesses = "".join(
+        f"\n{name} was guessed to be {outline.constants[name]}; see --constant" for name in outline.guessed
+    )
+    if outcome.violated is not None:
+        raise CannotCheck(f"{outline.module} violates its own invariant {outcome.violated}; model-check it{guesses}")
+    if outcome.error is not None:
+        raise CannotCheck(f"TLC cannot run {outline.module}: {outcome.error}{guesses}")
+    walks: list[list[Taken]] = [[]]
+    before: dict[str, Any] = {}
+    for line in filter(_STATE.match, outcome.printed):
+        _, (depth, number, arguments), values = cast(list[Any], as_json(parse(line)))
+        after = dict(zip(outline.source.variables, values, strict=True))
+        if depth == 0:
+            walks.append([])
+        elif depth > len(walks[-1]):
+            action = outline.actions[number]
+            walks[-1].append(Taken(action, dict(zip(dict(action.bounds), arguments, strict=True)), before, after))
+        before = after
+    if not any(walks):
+        raise CannotCheck(f"no action of {outline.module} changes its initial state{guesses}")
+    return max(walks, key=lambda steps: len({step.action.name for step in steps}))
+
+
+def _simulate(tool: tlc.Tool, outline: Outline) -> tlc.Outcome:
+    definitions, assignments = driver.constants(outline.constants, outline.source.definitions)
+    variables = f"<<{', '.join(outline.source.variables)}>>"
+    steps = " \\/ ".join(_step(number, action) for number, action in enumerate(outline.actions))
+    invariants = "".join(f"INVARIANT {name}\n" for name in outline.invariants)
+    with tempfile.TemporaryDirectory(prefix="checker-") as scratch:
+        module, config = Path(scratch) / "TraceWalk.tla", Path(scratch) / "TraceWalk.cfg"
+        module.write_text(
+            f"---- MODULE TraceWalk ----\nEXTENDS {outline.module}, Integers, TLC\n"
+            f"CONSTANT {NULL}\nVARIABLE traceLast\n{definitions}"
+            f"TraceInit == {outline.init} /\\ traceLast = <<0, 0, <<>> >>\n"
+            f'TraceNext == PrintT(<<"STATE", traceLast, {variables} >>) /\\ ({steps}) /\\ {variables}\' # {variables}\n'
+            "====\n",
+            encoding="utf-8",
+        )
+        config.write_text(
+            f"INIT TraceInit\nNEXT TraceNext\nCONSTANT {NULL} = {NULL}\n{assignments}{invariants}", encoding="utf-8"
+        )
+        libraries = [*outline.folders, COMMUNITY]
+        return tlc.run(tool, module, config, is_short=True, timeout_s=TIMEOUT_S, libraries=libraries, walks=WALKS)
+
+
+def _step(number: int, action: Action) -> str:
+    bounds = "".join(f"\\E {name} \\in (\n{members}\n) : " for name, members in action.bounds)
+    arguments = ", ".join(dict(action.bounds))
+    return f"({bounds}(\n{action.formula}\n) /\\ traceLast' = <<traceLast[1] + 1, {number}, <<{arguments}>> >>)"

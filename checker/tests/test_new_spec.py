@@ -1,0 +1,73 @@
+"""What `checker new-spec` writes runs at once, and refuses a trace that is wrong."""
+
+import json
+import shlex
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from checker.cli import app
+from checker.new_spec import outline
+from checker.tests.relay_logs import RELAY
+
+SPEC = RELAY / "Relay.tla"
+COUNTDOWN = r"""---- MODULE Countdown ----
+EXTENDS Integers
+VARIABLES seq, seen
+Start == seq \in {3, 4} /\ seen = {}
+Step == \E e \in 1..2 : /\ seq > 0 /\ seq' = seq - e
+                        /\ seen' = seen \cup {<<seq, "a\"b">>}
+Spec == Start /\ [][Step]_<<seq, seen>>
+====
+"""
+
+
+def new_spec(module: Path, folder: Path) -> list[str]:
+    """Run the command, and return the arguments of the one that it suggests."""
+    result = CliRunner().invoke(app, ["new-spec", str(module), "--out", str(folder), "--json"])
+    assert result.exit_code == 0, result.output
+    return shlex.split(json.loads(result.stdout)["next"])[1:]
+
+
+def test_the_first_run_is_accepted(tmp_path: Path) -> None:
+    verdict = json.loads(CliRunner().invoke(app, [*new_spec(SPEC, tmp_path), "--json"]).stdout)
+    assert (verdict["status"], verdict["canary"], verdict["traces"]) == ("accepted", True, 1)
+    assert list(verdict["coverage"]) == ["Raise", "Send", "Receive", "Toss"]
+
+
+@pytest.mark.deep
+def test_a_spec_without_nodes_that_ends_is_checked_too(tmp_path: Path) -> None:
+    (tmp_path / "Countdown.tla").write_text(COUNTDOWN)
+    verify = new_spec(tmp_path / "Countdown.tla", tmp_path / "out")
+    assert CliRunner().invoke(app, verify).exit_code == 0
+    [trace] = tmp_path.rglob("*.ndjson")
+    *lines, last = trace.read_text().splitlines()
+    trace.write_text("\n".join([*lines, json.dumps(json.loads(last) | {"spec_seq": 7})]))
+    result = CliRunner().invoke(app, verify)
+    assert result.exit_code == 1 and "-> FALSE  e.spec_seq = seq'" in result.stdout
+
+
+def test_constants_come_from_the_options_the_configuration_or_their_use(tmp_path: Path) -> None:
+    config = tmp_path / "model.cfg"
+    config.write_text("CONSTANTS Server = {x, y}\n  Nil = Nil MaxTerm = 2\nINVARIANT Bounded\nCHECK_DEADLOCK FALSE\n")
+    read = outline.read(SPEC, config, {"MaxTerm": "9"}, ())
+    assert read.constants == {"Server": '{"x", "y"}', "Nil": "TraceNull", "MaxTerm": "9"}
+    assert (read.invariants, read.guessed) == (["Bounded"], [])
+    assert list(outline.read(SPEC, None, {}, ()).constants.values()) == ['{"s1", "s2", "s3"}', "TraceNull", "3"]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [
+        (["Missing.tla"], "is not a TLA+ module"),
+        ([str(RELAY.parent / "toy" / "Lock.tla")], "has no definition of Init"),
+        ([str(SPEC), "--constant", "Nil"], "write NAME=VALUE"),
+        ([str(SPEC), "--config", "missing.cfg"], "no such file"),
+        ([str(SPEC), "--out", str(RELAY)], "is not empty"),
+    ],
+)
+def test_a_mistake_is_reported_and_nothing_is_written(tmp_path: Path, arguments: list[str], expected: str) -> None:
+    result = CliRunner().invoke(app, ["new-spec", "--out", str(tmp_path), *arguments])
+    assert result.exit_code == 2 and expected in result.output
+    assert not list(tmp_path.iterdir())
