@@ -22,6 +22,8 @@ async def judge_events(system: System, places: RunPlaces) -> Checked:
     view = RunPlaces(places.root / FOLDER)
     view.root.mkdir()
     view.traces.symlink_to(Path("..") / places.traces.name)
+    for file in places.traces.iterdir():  # a manifest with `[log]` looks for its files here
+        (view.root / file.name).symlink_to(file.relative_to(places.root))
     described = {"id": places.root.name, "manifest": str(system.folder / system.manifest), "traces_only": True}
     view.run.write_bytes(msgspec.json.encode(described))
     return await verify(view)
