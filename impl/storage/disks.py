@@ -230,7 +230,7 @@ class Disks(Collector):
     def events_left(self) -> Iterator[tuple[int, list[tuple[int, bytes]]]]:
         """Events that the last incarnation may not have traced, from each disk that recorded its start."""
         for disk, store in self._stores.items():
-            if store.counted == self.incarnation - 1:
+            if store.counted == self.counted:
                 yield disk, store.durable_events()
 
     def begin(self) -> None:

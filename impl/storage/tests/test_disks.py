@@ -113,6 +113,19 @@ def test_pages_over_several_disks_are_those_of_one(
 # -- numbers of the node
 
 
+def test_a_disk_that_outlives_the_loss_of_another_still_completes_the_last_trace(tmp_path: Path) -> None:
+    async def story() -> None:
+        async with Opened(places(tmp_path, "a", "b"), Remembering()) as node:
+            for path in PATHS[:20]:
+                await write(node, path)
+        again = Opened(places(tmp_path, "a", "b"))
+        again.node.initialise(2, ())  # a new life, whose incarnations do not follow on from the last
+        assert sum(len(events) for _, events in again.node.events_left()) == 20
+        again.kill()
+
+    asyncio.run(story())
+
+
 def test_an_incarnation_or_a_round_is_never_used_again_though_a_crash_came_between_two_disks(tmp_path: Path) -> None:
     configured = places(tmp_path, "a", "b")
 
