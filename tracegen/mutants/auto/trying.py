@@ -24,6 +24,8 @@ HONEST_S_MAX: Final = 120.0
 HANGS_AFTER_S: Final = 4.0
 SLOWER_MAX: Final = 4
 """A run hangs if it takes this many times the processor time of the honest server with probes, plus HANGS_AFTER_S."""
+BREADTH_PER_S: Final = 5
+"""A second of a run is worth as much as reaching this many more mutants of a module."""
 GROUP_MAX: Final = 32
 
 Result = Literal["caught", "hung", "argued", "survived", "not reached"]
@@ -84,10 +86,18 @@ class Trials:
             _append(self._honest_file, self.honest[attempt])
 
     def try_alone(self, made: Made) -> None:
-        """Try a mutant where it makes a difference at the least cost, and then where it does so most densely."""
+        """Try a mutant in a cheap run where it often makes a difference, then in one that uses most of its module."""
         hits = self._hits(made)
-        for weight in (math.log1p, float) if hits else ():
-            _, _, best = max((weight(hits[each]) / self.honest[each].cpu_s ** 2, str(each), each) for each in hits)
+        neighbours = {name for name, other in self._made.items() if other.file == made.file}
+
+        def density(run: Run) -> float:
+            return math.log1p(hits[run.attempt]) / run.cpu_s**2
+
+        def breadth(run: Run) -> float:
+            return len(neighbours & run.hits.keys()) - BREADTH_PER_S * run.cpu_s
+
+        for worth in (density, breadth) if hits else ():
+            best = max((self.honest[each] for each in sorted(hits, key=str)), key=worth).attempt
             if self._is_open(made, best):
                 self._fails(best, (made.name,))
 

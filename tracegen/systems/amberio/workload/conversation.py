@@ -125,6 +125,8 @@ async def _reuse_write_ids(shared: Shared, one: Connection, other: Connection) -
         first, again = await send(one, write, write_id), await send(other, write, write_id)
         if first.status >= 300 or again.status >= 300 or _substance(first) != _substance(again):
             yield f"{write} was answered with {first.body[:200]!r}, and its retry with {again.body[:200]!r}"
+        if _substance(first)[-2:] != [write.body and len(write.body), write == _MARK or None]:
+            yield f"{write} was answered with a wrong size or kind: {first.body[:200]!r}"
         for impostor in impostors:
             if (status := (await send(other, impostor, write_id)).status) != 409:
                 yield f"{impostor} under the write id of {write} was answered with {status}, not 409"
@@ -132,7 +134,7 @@ async def _reuse_write_ids(shared: Shared, one: Connection, other: Connection) -
 
 def _substance(answer: Answer) -> list[object]:
     fields = msgspec.json.decode(answer.body, type=dict[str, object])
-    return [fields.get(name) for name in ("generation", "etag", "size_bytes", "version")]
+    return [fields.get(name) for name in ("generation", "etag", "version", "size_bytes", "delete_marker")]
 
 
 async def _put_version(shared: Shared, connection: Connection, node: str, path: str, body: bytes) -> _Written:
