@@ -24,6 +24,7 @@ markdown_extensions:
 nav:
   - Home: index.md
   - Tutorial: tutorial.md
+  - Verify your own Raft: consensus.md
   - How-to:
       - Set up a server: quickstart.md
       - Run three nodes: cluster.md
