@@ -16,9 +16,9 @@ def differences(left: Value, operator: str, right: Value, shape: Shape | None, d
     lines: list[str] = []
     if operator == "=" and isinstance(left, Set | Function) and type(left) is type(right):
         lines = list(_differences("", left, right, shape, decode))
-    elif operator == "\\in" and isinstance(left, Function) and isinstance(right, Set) and right.members:
+    elif operator == "\\in" and isinstance(left, Set | Function) and isinstance(right, Set) and right.members:
         found = [(list(_differences("", left, member, shape, decode)), member) for member in right.members]
-        lines, nearest = min(found, key=lambda pair: len(pair[0]))
+        lines, nearest = min(found, key=lambda pair: (len(pair[0]), sum(map(len, pair[0]))))
         lines.insert(0, f"the nearest of {len(found)}: {show(nearest, shape, decode)}")
     return lines if len(lines) <= LINES_MAX else [*lines[:LINES_MAX], f"and {len(lines) - LINES_MAX} more differences"]
 

@@ -6,7 +6,6 @@ to an event are its causes, their causes and so on, across nodes, and what its o
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Final
 
 from checker.causes import CauseFault
@@ -150,13 +149,13 @@ def _led_there(replay: Replay, key: int, position: int) -> list[Event]:
 
 
 def _one_line(replay: Replay, event: Event) -> str:
-    where = f"{Path(event.file).name}:{event.line}" if replay.manifest.log else event.id
-    return f"{where} {event.kind} {_fields(replay, event)}"
+    return f"{event.id} {event.kind} {_fields(replay, event)}"
 
 
 def _fields(replay: Replay, event: Event) -> str:
     kind = replay.manifest.kinds[event.kind]
-    return ", ".join(f"{name} {spelled(event.fields.get(name))}" for name in kind.fields)
+    logged = [name for name, source in kind.sources.items() if not source.optional or event.fields[name] is not None]
+    return ", ".join(f"{name} {spelled(event.fields.get(name))}" for name in logged)
 
 
 def _lines(title: str, lines: list[str]) -> Iterator[str]:

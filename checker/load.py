@@ -46,10 +46,7 @@ class Event:
     time_ms: int
     file: str
     line: int
-
-    @property
-    def id(self) -> str:
-        return f"{self.node}.{self.incarnation}.{self.seq}"
+    id: str
 
 
 @dataclass(slots=True)
@@ -171,6 +168,7 @@ class Traces:
             time_ms=int(time_ms) if isinstance(time_ms, int | float) else 0,
             file=str(file.path),
             line=seq,
+            id=self.id(index),
         )
 
     def events(self) -> Iterator[Event]:

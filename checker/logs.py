@@ -90,6 +90,9 @@ class _LogTraces(Traces):
     def place(self, index: int) -> str:
         return self._entries[index].place
 
+    def id(self, index: int) -> str:
+        return f"{self._entries[index].path.name}:{self._entries[index].line}"
+
     def position(self, index: int) -> int:
         return self._positions[self._entries[index]]
 

@@ -120,7 +120,7 @@ def _log_faults(manifest: Manifest) -> Iterator[str]:
         return
     if log.cause and not log.id:
         yield "log.cause: needs log.id, the field that causes refer to"
-    if not log.files or log.files.startswith("/"):
+    if not log.files.strip("./") or re.search(r"^/|[^/]\*\*|\*\*[^/]", log.files):
         yield f'log.files is {log.files!r}; give a pattern relative to the run, such as "*.ndjson"'
     if manifest.start or manifest.stop or manifest.durable or manifest.answers:
         yield "log: start, stop, durable and answers are for the checker's own trace format; remove them"

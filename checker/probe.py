@@ -151,13 +151,11 @@ class _Copy:
         """For each comparison of record fields, 1 if the records have these fields and it holds, else 0."""
         for text in conjuncts:
             fields = [f'"{name}" \\in DOMAIN {record}' for record, name in _FIELD.findall(text)]
-            if fields and not self.source.is_action(text) and _is_comparison(text):
-                yield f"(IF {f' {AND} '.join([*fields, _verbatim(text)])} THEN 1 ELSE 0)"
-
-
-def _is_comparison(text: str) -> bool:
-    formula = outermost(text)
-    return tla_source.comparison(formula.then if isinstance(formula, If) else text) is not None
+            formula = outermost(text)
+            # an implication that holds vacuously brings no message nearer
+            parts = [formula.condition, formula.then] if isinstance(formula, If) else [text]
+            if fields and tla_source.comparison(parts[-1]) and not self.source.is_action(text):
+                yield f"(IF {f' {AND} '.join([*fields, *map(_verbatim, parts)])} THEN 1 ELSE 0)"
 
 
 def _sides(text: str) -> list[str]:

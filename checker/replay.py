@@ -206,6 +206,7 @@ class Replay:
     def _judge(self, replayed: Replayed, batch: Batch, outcome: tlc.Outcome) -> None:
         reached = {int(match[1]) for line in outcome.printed if (match := _OK.match(line))}
         if outcome.error is not None or outcome.exit_code != 0:
+            replayed.canary = False
             replayed.troubles.append(self._refuse_violation(batch, outcome) or self._trouble(batch, outcome))
             return
         replayed.distinct += outcome.distinct

@@ -98,6 +98,8 @@ def _loggable(word: str) -> str:
 
 def _guess(name: str, source: Source) -> str:
     """A small value that fits the way in which a constant is used."""
+    if (whole := re.sub(r"^Init(ial)?", "", name)) != name and whole in source.constants:
+        return whole
     text = "\n".join(definition.body for definition in source.definitions.values())
     if re.search(rf"{_ARITHMETIC}\s*{name}\b|\b{name}\s*{_ARITHMETIC}", text):
         return "3"

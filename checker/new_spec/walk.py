@@ -15,6 +15,7 @@ from checker.new_spec.outline import Action, Outline
 from checker.tla_value import parse
 
 WALKS: Final = tlc.Walks(count=10, length=25, seed=1)
+SEARCHED_STATES_MAX: Final = 2_000
 TIMEOUT_S: Final = 120.0
 _STATE: Final = re.compile(r'^<<\s*"STATE",')
 
@@ -31,14 +32,16 @@ class Taken:
 
 def walk(tool: tlc.Tool, outline: Outline) -> list[Taken]:
     """Of a few random behaviours, the one with the most different actions. Raises CannotCheck if TLC finds none."""
-    outcome = _simulate(tool, outline)
+    outcome = _run(tool, outline, WALKS)
     guesses = "".join(
         f"\n{name} was guessed to be {outline.constants[name]}; see --constant" for name in outline.guessed
     )
     if outcome.violated is not None:
         raise CannotCheck(f"{outline.module} violates its own invariant {outcome.violated}; model-check it{guesses}")
     if outcome.error is not None:
-        raise CannotCheck(f"TLC cannot run {outline.module}: {outcome.error}{guesses}")
+        # The simulator of TLC 2.15 loses the messages of errors; a short search may meet the same one.
+        error = outcome.error if outcome.timed_out else _run(tool, outline, None).error or "a step has no value"
+        raise CannotCheck(f"TLC cannot run {outline.module}: {error}{guesses}")
     walks: list[list[Taken]] = [[]]
     before: dict[str, Any] = {}
     for line in filter(_STATE.match, outcome.printed):
@@ -55,11 +58,12 @@ def walk(tool: tlc.Tool, outline: Outline) -> list[Taken]:
     return max(walks, key=lambda steps: len({step.action.name for step in steps}))
 
 
-def _simulate(tool: tlc.Tool, outline: Outline) -> tlc.Outcome:
+def _run(tool: tlc.Tool, outline: Outline, walks: tlc.Walks | None) -> tlc.Outcome:
     definitions, assignments = driver.constants(outline.constants, outline.source.definitions)
     variables = f"<<{', '.join(outline.source.variables)}>>"
     steps = " \\/ ".join(_step(number, action) for number, action in enumerate(outline.actions))
     invariants = "".join(f"INVARIANT {name}\n" for name in outline.invariants)
+    bound = "" if walks else "CONSTRAINT TraceBound\n"
     with tempfile.TemporaryDirectory(prefix="checker-") as scratch:
         module, config = Path(scratch) / "TraceWalk.tla", Path(scratch) / "TraceWalk.cfg"
         module.write_text(
@@ -67,14 +71,15 @@ def _simulate(tool: tlc.Tool, outline: Outline) -> tlc.Outcome:
             f"CONSTANT {NULL}\nVARIABLE traceLast\n{definitions}"
             f"TraceInit == {outline.init} /\\ traceLast = <<0, 0, <<>> >>\n"
             f'TraceNext == PrintT(<<"STATE", traceLast, {variables} >>) /\\ ({steps}) /\\ {variables}\' # {variables}\n'
-            "====\n",
+            f'TraceBound == traceLast[1] = 0 \\/ TLCGet("distinct") < {SEARCHED_STATES_MAX}\n====\n',
             encoding="utf-8",
         )
         config.write_text(
-            f"INIT TraceInit\nNEXT TraceNext\nCONSTANT {NULL} = {NULL}\n{assignments}{invariants}", encoding="utf-8"
+            f"INIT TraceInit\nNEXT TraceNext\nCONSTANT {NULL} = {NULL}\n{assignments}{invariants}{bound}",
+            encoding="utf-8",
         )
         libraries = [*outline.folders, COMMUNITY]
-        return tlc.run(tool, module, config, is_short=True, timeout_s=TIMEOUT_S, libraries=libraries, walks=WALKS)
+        return tlc.run(tool, module, config, is_short=True, timeout_s=TIMEOUT_S, libraries=libraries, walks=walks)
 
 
 def _step(number: int, action: Action) -> str:

@@ -48,6 +48,12 @@ def test_a_spec_without_nodes_that_ends_is_checked_too(tmp_path: Path) -> None:
     assert result.exit_code == 1 and "-> FALSE  e.spec_seq = seq'" in result.stdout
 
 
+@pytest.mark.deep
+def test_a_constant_that_breaks_the_spec_is_reported_with_the_error_of_tlc(tmp_path: Path) -> None:
+    result = CliRunner().invoke(app, ["new-spec", str(SPEC), "--out", str(tmp_path), "--constant", 'MaxTerm="many"'])
+    assert result.exit_code == 2 and "integer" in result.output and "Server was guessed" in result.output
+
+
 def test_constants_come_from_the_options_the_configuration_or_their_use(tmp_path: Path) -> None:
     config = tmp_path / "model.cfg"
     config.write_text("CONSTANTS Server = {x, y}\n  Nil = Nil MaxTerm = 2\nINVARIANT Bounded\nCHECK_DEADLOCK FALSE\n")
