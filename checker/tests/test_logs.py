@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from checker import manifest as manifests
 from checker.behaviours import behaviours_of, read_traces
 from checker.causes import CauseRules
+from checker.driver import driver_of
 from checker.errors import CannotCheck
 from checker.load import Event
 from checker.pack import Packer
@@ -166,6 +167,7 @@ def test_a_line_that_does_not_fit_is_named(
         ("[log]", 'trace_module = "Relay"\n[log]', "either trace_module, or [spec]"),
         ("[log]", '[log]\ncause = "after"', "needs log.id"),
         ("[log]", '[order]\nby = "clock"\n[log]', "needs a field"),
+        ("[log]", '[log]\nfiles = "**.log"', "give a pattern"),
         (", MaxTerm = 50", "", "no value for MaxTerm"),
         ('coin = "0", ', "", "must give exactly the variables"),
         ('coin = "coin"', 'con = "coin"', "no event has a field 'con'"),
@@ -193,3 +195,10 @@ def test_the_example_in_the_documents_is_accepted(tmp_path: Path) -> None:
     for language in ("json", "toml"):
         (tmp_path / language).write_text(re.findall(rf"```{language}\n(.*?)```", page, re.DOTALL)[0])
     assert verify(tmp_path / "json", Options(tmp_path / "toml", libraries=(RELAY,))).status == "accepted"
+
+
+@pytest.mark.parametrize("name", ["etcd-raft", "ccf"])
+def test_the_manifests_for_other_peoples_specs_are_valid_and_ask_for_a_checkout(name: str) -> None:
+    manifest = manifests.read(Path(__file__).parents[2] / "examples" / name / "manifest.toml")
+    with pytest.raises(CannotCheck, match="name its folder with --library"):
+        driver_of(manifest)
