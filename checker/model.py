@@ -25,6 +25,7 @@ from checker.errors import CannotCheck
 
 DEEP = "deep"  # models whose names begin with this take minutes, and are checked only on request
 HEAP_MB = 4096
+SHARED = "tla"  # the directory of modules that every spec may use
 _COUNT = re.compile(r"^\\\*\s*distinct states:\s*([\d,]+)\s*$", re.MULTILINE)
 _MODULE = re.compile(r"^\\\*\s*module:\s*(\w+)\s*$", re.MULTILINE)
 _INVARIANTS, _PROPERTIES = {"INVARIANT", "INVARIANTS"}, {"PROPERTY", "PROPERTIES"}
@@ -50,6 +51,11 @@ class Model:
     @property
     def checks(self) -> tuple[str, ...]:
         return self.invariants + self.properties
+
+    @property
+    def directories(self) -> tuple[Path, Path]:
+        """Where its modules are looked for, in this order."""
+        return self.module.parent, self.module.parent.with_name(SHARED)
 
     @property
     def is_deep(self) -> bool:
@@ -180,7 +186,8 @@ def read_twins(path: Path, models: Sequence[Model]) -> list[Twin]:
             )
         if twin.breaks not in checks[twin.model]:
             raise CannotCheck(f"{path}: twin {twin.name}: the model {twin.model!r} does not check {twin.breaks!r}")
-        changed_module(models[0].module.parent, twin)
+        own, shared = models[0].directories
+        changed_module(own if (own / f"{twin.module}.tla").is_file() else shared, twin)
     return twins
 
 
@@ -201,8 +208,11 @@ class Suite:
 
 
 def read_suite(spec: str, specs: Path) -> Suite:
-    """Read the models in `specs`/tla and the twins in `specs`/twins. Raises CannotCheck if any is unusable."""
-    models = find_models(spec, specs / "tla")
+    """Read the models in `specs`/`spec` or else `specs`/tla, and the twins in `specs`/twins.
+
+    Raises CannotCheck if any is unusable.
+    """
+    models = find_models(spec, specs / (spec if (specs / spec).is_dir() else SHARED))
     return Suite(models, read_twins(specs / "twins" / f"{spec}.toml", models))
 
 
@@ -220,6 +230,7 @@ def check_model(tool: tlc.Tool, model: Model, *, workers: int, timeout_s: float)
         heap_mb=HEAP_MB,
         is_short=model.is_short,
         timeout_s=timeout_s,
+        libraries=model.directories,
     )
     fault = cannot = None
     if outcome.violated is not None:
@@ -255,7 +266,7 @@ def check_twin(tool: tlc.Tool, model: Model, twin: Twin, *, workers: int, timeou
     began, before = time.monotonic(), _cpu_seconds()
     with tempfile.TemporaryDirectory(prefix="twin-") as scratch:
         directory = Path(scratch)
-        for module in model.module.parent.glob("*.tla"):
+        for module in (path for source in reversed(model.directories) for path in source.glob("*.tla")):
             shutil.copy(module, directory)
         (directory / f"{twin.module}.tla").write_text(changed_module(directory, twin))
         config = directory / model.config.name

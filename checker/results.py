@@ -92,7 +92,7 @@ class LogWriter:
         self._spec = spec
         self._suite = suite
         self._folder = specs / LOGS / spec
-        self._modules = _tree(specs)
+        self._modules = _tree(specs, suite.models[0].module.parent.name)
         self._machine = _machine()
         for folder, every in ((self._folder, suite.models), (self._folder / TWINS, suite.twins)):
             folder.mkdir(parents=True, exist_ok=True)
@@ -155,10 +155,10 @@ def keep_weaken_log(specs: Path, spec: str, log: WeakenLog) -> None:
     (specs / PAGE).write_text(results_page(specs), encoding="utf-8")
 
 
-def _tree(specs: Path) -> str:
+def _tree(specs: Path, modules: str = "tla") -> str:
     """The Git tree of the modules, marked if they differ from it; empty outside of Git."""
-    found = _git(specs, "rev-parse", "--short", "HEAD:./tla")
-    return found and found + (" with changes" if _git(specs, "status", "--porcelain", "tla") else "")
+    found = _git(specs, "rev-parse", "--short", f"HEAD:./{modules}")
+    return found and found + (" with changes" if _git(specs, "status", "--porcelain", modules) else "")
 
 
 def _git(folder: Path, *arguments: str) -> str:
