@@ -12,6 +12,7 @@ from checker.consistency.models.queues import AtLeastOnceQueue, FifoQueue, Unord
 from checker.consistency.models.registers import CasRegister, Register
 from checker.consistency.models.sets import GrowOnlySet
 from checker.consistency.models.watch import Watch
+from checker.consistency.s3.judge import S3Bucket
 
 _MODELS: Final[tuple[Model, ...]] = (
     Register(),
@@ -25,6 +26,7 @@ _MODELS: Final[tuple[Model, ...]] = (
     Lease(),
     Bank(),
     Watch(),
+    S3Bucket(),
     *map(AppendLists, Isolation),
 )
 BUILT_IN: Final = {model.name: model for model in _MODELS} | {"append": AppendLists(Isolation.SERIALIZABLE)}

@@ -1,0 +1,123 @@
+"""The promises that applications rely on when they store data in S3. A few requests can disprove each."""
+
+from typing import Final, NamedTuple
+
+
+class Promise(NamedTuple):
+    """One sentence for an operator, and the theorem of spec/s3/S3Promises.tla that implies it."""
+
+    statement: str
+    theorem: str
+
+
+PROMISES: Final = {
+    "read-after-write": Promise(
+        "A read returns the last acknowledged write, or a concurrent one.", "AReadSeesEarlierWritesAndDeletes"
+    ),
+    "read-after-delete": Promise(
+        "A read that begins after a delete was acknowledged does not find the deleted object.",
+        "AReadSeesEarlierWritesAndDeletes",
+    ),
+    "monotonic-reads": Promise(
+        "Once a read has returned an object, no later read returns an older one.", "ReadsNeverGoBackInTime"
+    ),
+    "linearizable-reads": Promise(
+        "One order of a key's writes and deletes agrees with real time and with every read.", "EachKeyIsLinearizable"
+    ),
+    "whole-bodies": Promise(
+        "A read returns all the bytes of one write, even while the object is overwritten.",
+        "AReadReturnsOneWholeObjectWithItsEtag",
+    ),
+    "exact-ranges": Promise(
+        "A range read returns exactly the requested bytes of one write.", "ARangeHasExactlyTheRequestedBytes"
+    ),
+    "conditional-reads": Promise(
+        "A read with If-Match returns that object, and is refused only if the object is gone.",
+        "AConditionalReadReturnsNoOtherObject",
+    ),
+    "list-after-write": Promise(
+        "A list shows the last acknowledged write of each key, or a concurrent one.", "AListSeesEarlierWritesAndDeletes"
+    ),
+    "list-after-delete": Promise(
+        "A list that begins after a delete was acknowledged does not show the deleted object.",
+        "AListSeesEarlierWritesAndDeletes",
+    ),
+    "paged-lists": Promise(
+        "The pages of ListObjectsV2 respect max-keys, and have each key or common prefix once.",
+        "PagesHaveEachKeyOnceAndInOrder",
+    ),
+    "paged-lists-v1": Promise("The pages of the older ListObjects do so, too.", "PagesHaveEachKeyOnceAndInOrder"),
+    "sorted-lists": Promise(
+        "Keys are listed in the order of their UTF-8 bytes, from wherever a list starts.",
+        "PagesHaveEachKeyOnceAndInOrder",
+    ),
+    "bulk-deletes": Promise(
+        "DeleteObjects deletes every key that it reports as deleted.", "AReadSeesEarlierWritesAndDeletes"
+    ),
+    "one-creator": Promise(
+        "Of the clients that create a key with If-None-Match: *, only one succeeds.", "OnlyOneClientCreatesAKey"
+    ),
+    "one-successor": Promise(
+        "Of the clients that replace an object with If-Match, only one succeeds.", "OnlyOneClientReplacesAnObject"
+    ),
+    "one-completion": Promise(
+        "Of the multipart uploads that are completed on the same condition, only one succeeds.",
+        "OnlyOneClientCreatesAKey",
+    ),
+    "slow-bodies": Promise(
+        "A condition still holds when the write takes effect, however slowly the body was sent.",
+        "EachKeyIsLinearizable",
+    ),
+    "justified-refusals": Promise(
+        "A write gets 412 only if its condition is false, and 409 only if another write interferes.",
+        "ARefusalHasItsReason",
+    ),
+    "linearizable-conditions": Promise(
+        "One order of a key's writes also explains which conditions held and which did not.", "EachKeyIsLinearizable"
+    ),
+    "refused-without-effect": Promise(
+        "A write that is refused for its condition or its checksum changes nothing.", "ARefusedWriteHasNoEffect"
+    ),
+    "atomic-uploads": Promise(
+        "Nothing of a multipart upload is visible until it is completed, and then exactly its parts.",
+        "AnUploadAppearsAllAtOnce",
+    ),
+    "aborted-uploads": Promise(
+        "An aborted upload accepts no more parts, and cannot be completed.", "AnAbortedUploadIsOver"
+    ),
+    "listed-uploads": Promise(
+        "An upload is listed from its creation until it is completed or aborted.", "ExactlyTheOpenUploadsAreListed"
+    ),
+    "whole-copies": Promise(
+        "A copy has the bytes of its source, and keeps them when the source changes.", "ACopyHasTheBodyOfItsSource"
+    ),
+    "part-copies": Promise("A part made by UploadPartCopy has the bytes of its source.", "ACopyHasTheBodyOfItsSource"),
+    "one-etag": Promise(
+        "Writes, reads and lists report the same ETag for an object, and another for other bytes.",
+        "AReadReturnsOneWholeObjectWithItsEtag",
+    ),
+    "content-md5": Promise(
+        "A body that does not match its Content-MD5 is refused.", "ADamagedOrPartialBodyIsNeverStored"
+    ),
+    "checksums": Promise(
+        "A body that does not match its x-amz-checksum-sha256 is refused, and a read reports the true one.",
+        "ADamagedOrPartialBodyIsNeverStored",
+    ),
+    "kept-metadata": Promise(
+        "User metadata and content headers come back as they were written.", "AReadReturnsOneWholeObjectWithItsEtag"
+    ),
+    "version-order": Promise(
+        "Every write makes a version that stays readable, and versions are listed newest first.",
+        "VersionsAreListedNewestFirst",
+    ),
+    "delete-markers": Promise(
+        "A delete adds a marker that hides the object, and deleting the marker restores the object.",
+        "ADeleteMarkerKeepsTheVersionsBelowIt",
+    ),
+    "broken-connections": Promise(
+        "A write whose connection breaks in mid-body changes nothing.", "ADamagedOrPartialBodyIsNeverStored"
+    ),
+    "durable-writes": Promise(
+        "Acknowledged writes and deletes survive the faults that were injected.", "OnlyRequestsChangeTheStore"
+    ),
+}
