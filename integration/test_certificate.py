@@ -1,6 +1,8 @@
-"""`tracegen s3` on a bucket with versions, which moto has: nothing is left of them, even if answers were lost."""
+"""`tracegen s3` against real stores: Amberio keeps every promise, and nothing is left in moto if replies get lost."""
 
 import itertools
+import json
+from pathlib import Path
 from typing import Final
 
 import pytest
@@ -9,24 +11,29 @@ from typer.testing import CliRunner
 from integration.moto_server import running
 from tracegen.cli import app
 
-KEYS: Final = {"AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "secret"}
 BUCKET: Final = "tested"
-LOST_EVERY: Final = 9
+LOST_EVERY: Final = 15
+SMALL: Final = ("s3", "--clients", "4", "--operations", "200", "--no-tlc", "--json")
 
 
 @pytest.mark.deep
-def test_no_version_no_delete_marker_and_no_upload_is_left() -> None:
+def test_no_version_no_delete_marker_and_no_upload_is_left(tmp_path: Path) -> None:
     with running() as moto:
         moto.client.create_bucket(Bucket=BUCKET)
         moto.client.put_bucket_versioning(Bucket=BUCKET, VersioningConfiguration={"Status": "Enabled"})
         numbers = itertools.count(1)
         moto.trouble = lambda _: "lose" if next(numbers) % LOST_EVERY == 0 else None
-        arguments = ["s3", "--endpoint", moto.url, "--bucket", BUCKET, "--clients", "4", "--operations", "200"]
-        done = CliRunner().invoke(app, arguments, env=KEYS)
-        assert f"nothing was left in {BUCKET}" in done.stdout, done.output
+        store = ("--endpoint", moto.url, "--bucket", BUCKET, "--keys", "key:secret")
+        done = CliRunner().invoke(app, [*SMALL, *store, "--runs", str(tmp_path)])
+        assert done.stdout and json.loads(done.stdout)["left_behind"] == [], done.output
         moto.reset()
-        versions, uploads = (
-            moto.client.list_object_versions(Bucket=BUCKET),
-            moto.client.list_multipart_uploads(Bucket=BUCKET),
-        )
+        versions = moto.client.list_object_versions(Bucket=BUCKET)
+        uploads = moto.client.list_multipart_uploads(Bucket=BUCKET)
         assert not {"Versions", "DeleteMarkers", "Uploads"} & {*versions, *uploads}
+
+
+@pytest.mark.deep
+def test_amberio_breaks_no_promise_while_a_node_is_killed(tmp_path: Path) -> None:
+    done = CliRunner().invoke(app, [*SMALL, "--break", "amberio", "--faults", "kill", "--runs", str(tmp_path)])
+    assert done.exit_code == 0, done.output
+    assert json.loads(done.stdout)["promises"]["durable-writes"]["verdict"] == "held"

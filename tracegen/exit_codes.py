@@ -66,7 +66,7 @@ EXIT_CODES: Final = {
     "s3": ExitCodes(
         "no promise is broken",
         "one is (with --for: one that the application needs): the output has the requests that show it",
-        "could not be tried",
+        "no verdict, as after an outage (with --for: a needed promise was not observable), or something is left behind",
     ),
     "system": ExitCodes(
         "accepted, and every kind of fault took effect",

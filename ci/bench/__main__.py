@@ -6,6 +6,7 @@ import sys
 BENCHMARKS = (
     "checker",
     "histories",
+    "certificate",
     "server",
     "memory",
     "simulator",

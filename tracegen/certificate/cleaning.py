@@ -1,73 +1,101 @@
-"""Deletes everything that the tests have written, even if the store's answer was lost."""
+"""Deletes everything that a run may have written: by its history, as lists may lie, and by lists, as replies get lost.
 
+Only keys below the session's prefix are touched, whatever a list returns.
+"""
+
+import asyncio
 import time
 from collections.abc import Iterable
 from typing import Final
 
-from tracegen.certificate.calls import Call
-from tracegen.certificate.clients import Clients
+from checker.consistency.s3.calls import NO_REPLY, PUTS, WRITES, Action, Call, Entry, Request
+from tracegen.certificate.session import BACKOFF_S, Session, together
 
 PATIENCE_S: Final = 20.0
-"""How long requests are repeated, all in all, while a store is down or too busy."""
-PAUSE_S: Final = 0.1
-GONE: Final = 404
-
-Deletion = tuple[str, dict[str, str]]
-"""A request that deletes something: boto3's method and its parameters."""
-Item = tuple[str, str]
-"""The key and id of an upload or a version."""
+"""How long the clean-up goes on while no request succeeds."""
+SWEEPS_MAX: Final = 1000
 
 
-def clean(clients: Clients) -> list[Call]:
-    """Delete all objects, versions and uploads. Returns the calls that failed."""
-    return _Cleaning(clients).clean()
+async def clean(session: Session) -> list[str]:
+    """Delete all uploads, objects and versions, and the bucket if the run created it. Returns what may be left."""
+    return await _Cleaning(session).run()
+
+
+def written_keys(calls: Iterable[Call]) -> list[str]:
+    """The keys that any request has tried to write."""
+    return sorted({call.request.key for call in calls if call.request.action in PUTS or call.request.part})
+
+
+def is_transient(call: Call) -> bool:
+    """Whether the same request may succeed later."""
+    return call.reply.status in (NO_REPLY, 408, 429) or (call.reply.status >= 500 and not call.is_unsupported)
 
 
 class _Cleaning:
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
+    def __init__(self, session: Session) -> None:
+        self._session = session
         self._end_s = time.monotonic() + PATIENCE_S
-        self._failed: list[Call] = []
+        self._left: set[str] = set()
 
-    def clean(self) -> list[Call]:
-        store = self._clients.endpoints
-        uploads = {(key, upload) for upload, key in store.uploads.items()}
-        uploads |= self._listed("list_multipart_uploads", ("Uploads",), "UploadId")
-        self._all(("abort_multipart_upload", {"Key": key, "UploadId": upload}) for key, upload in sorted(uploads))
-        # by the keys that were written: the lists of a store under test may lack some
-        self._all(("delete_object", {"Key": key}) for key in sorted(store.written))
-        versions = store.versions | self._listed("list_object_versions", ("Versions", "DeleteMarkers"), "VersionId")
-        self._all(("delete_object", {"Key": key, "VersionId": version}) for key, version in sorted(versions))
-        return self._failed
+    async def run(self) -> list[str]:
+        calls = self._session.calls
+        completed = {call.request.upload for call in calls if call.request.parts and call.is_ok}
+        created = [call for call in calls if call.reply.upload and call.reply.upload not in completed]
+        await self._delete("ListMultipartUploads", {Entry(c.request.key, id=c.reply.upload) for c in created})
+        await self._delete("ListObjectsV2", {Entry(key) for key in written_keys(calls)})
+        made = [call for call in calls if call.request.action in WRITES and call.reply.version]
+        await self._delete("ListObjectVersions", {Entry(c.request.key, id=c.reply.version) for c in made})
+        if self._session.target.bucket is None:
+            call = await self._insist(0, Request("DeleteBucket"))
+            if call is not None and (call.is_ok or call.reply.code == "NoSuchBucket"):
+                return []
+            self._left.add(f"the bucket {self._session.bucket}")
+        return sorted(self._left)
 
-    def _all(self, deletions: Iterable[Deletion]) -> None:
-        """Carry these out, shared among the clients."""
-        every = tuple(deletions)
+    async def _delete(self, listing: Action, entries: set[Entry]) -> None:
+        """Delete these entries, and then the first page of the list until it has nothing new."""
+        prefix, swept = self._session.prefix, set[Entry]()
+        for _ in range(SWEEPS_MAX):
+            await self._remove_all(_removal(listing, entry) for entry in entries if entry.key.startswith(prefix))
+            page = await self._insist(0, Request(listing, prefix))
+            listed = {entry for entry in page.reply.entries if entry.key.startswith(prefix)} if page else set()
+            if page is None:
+                self._left.add(f"anything below {prefix}")
+            entries = listed - swept
+            swept |= entries
+            if not entries:
+                self._left.update(entry.key for entry in listed)
+                return
 
-        def work(client: int) -> list[Call]:
-            calls = [self._ask(client, *deletion) for deletion in every[client :: self._clients.count]]
-            return [call for call in calls if not call.is_done and call.status != GONE]
+    async def _remove_all(self, requests: Iterable[Request]) -> None:
+        async def work(client: int) -> None:
+            for request in shared:
+                await self._remove(client, request)
 
-        self._failed += [call for own in self._clients.together(work) for call in own]
+        shared = iter(requests)
+        await together(work(client) for client in range(self._session.clients))
 
-    def _listed(self, name: str, entries: tuple[str, ...], id_name: str) -> set[Item]:
-        """Everything in a list; nothing if the store does not offer it."""
-        found: set[Item] = set()
-        more: dict[str, str] = {}
-        while True:
-            page = self._ask(0, name, {"Prefix": self._clients.prefix, **more})
-            new = {(each["Key"], each[id_name]) for entry in entries for each in page.reply.get(entry, ())} - found
-            found |= new
-            if page.is_unknown:
-                self._failed.append(page)
-            if not new or not page.reply.get("IsTruncated"):
-                return found
-            more = {marker: page.reply[f"Next{marker}"] for marker in ("KeyMarker", f"{id_name}Marker")}
+    async def _remove(self, client: int, request: Request) -> None:
+        call = await self._insist(client, request)
+        # A store may report version ids although it has no versioning, and refuse them here. The list decides then.
+        if call is None or not (
+            call.is_ok or call.reply.status == 404 or (request.version and call.reply.status != 403)
+        ):
+            self._left.add(request.key)
 
-    def _ask(self, client: int, name: str, asked: dict[str, str]) -> Call:
-        """Ask again while the outcome is unknown."""
-        while True:
-            call = self._clients.ask(client, name, **asked)
-            if not call.is_unknown or time.monotonic() >= self._end_s:
+    async def _insist(self, client: int, request: Request) -> Call | None:
+        """Try one address after the other until there is a definite reply; None if patience runs out."""
+        while time.monotonic() < self._end_s:
+            call = await self._session.attempt(client, request)
+            if not is_transient(call):
+                self._end_s = time.monotonic() + PATIENCE_S
                 return call
-            time.sleep(PAUSE_S)
+            client += 1
+            await asyncio.sleep(BACKOFF_S)
+        return None
+
+
+def _removal(listing: Action, entry: Entry) -> Request:
+    if listing == "ListMultipartUploads":
+        return Request("AbortMultipartUpload", entry.key, upload=entry.id)
+    return Request("DeleteObject", entry.key, version=entry.id)

@@ -1,132 +1,137 @@
-"""`tracegen s3`: tests which promises an S3 endpoint keeps, of those that applications rely on."""
+"""`tracegen s3`: its options, and their validation."""
 
-import time
-from collections.abc import Sequence
+import asyncio
+import re
+import signal
+from collections.abc import Awaitable, Sequence
 from pathlib import Path
-from typing import Annotated, Final
-from xml.etree import ElementTree
+from typing import Annotated, Final, NoReturn
+from urllib.parse import urlsplit
 
-import msgspec
+import botocore.session
 import typer
-from rich.table import Table
+from botocore.credentials import Credentials
+from botocore.exceptions import BotoCoreError, ClientError
 
-from checker.terminal import Terminal, echo, echo_json
-from tracegen.certificate.calls import Endpoints
-from tracegen.certificate.certify import certify
-from tracegen.certificate.findings import Finding, fit
-from tracegen.certificate.promises import PROFILES
+from checker import tlc
+from checker.errors import CannotCheck
+from checker.terminal import echo, echo_json
+from tracegen.certificate.breaking import certify_under_faults
+from tracegen.certificate.certify import Settings, certify
+from tracegen.certificate.profiles import PROFILES
+from tracegen.certificate.reports import as_junit, as_text, write_reports
+from tracegen.certificate.session import Target
+from tracegen.certificate.verdict import Certificate
+from tracegen.certificate.wire import DEFAULT_REGION
 from tracegen.errors import HarnessError
+from tracegen.places import new_run
 from tracegen.progress import Progress
+from tracegen.systems.command import parse_options
+from tracegen.systems.loading import load
 
-SCHEMA: Final = 1
-UNKNOWN_MAX: Final = 0.2
-"""If more than this share of the requests is unanswered, there is no verdict."""
-
-
-class Certificate(msgspec.Struct, frozen=True, kw_only=True):
-    """The output of `--json`. `unmet`: the promises that each application needs and that were not seen to hold."""
-
-    schema: int
-    endpoints: tuple[str, ...]
-    bucket: str
-    requests: int
-    unanswered: int
-    seconds: float
-    findings: tuple[Finding, ...]
-    unmet: dict[str, tuple[str, ...]]
+RUNS: Final = Path("runs/s3")
+_NAME: Final = re.compile(r"\w[\w.-]*", re.ASCII)
 
 
 def s3_command(
-    endpoint: Annotated[list[str], typer.Option(help="URL of the store; repeat it for other addresses of the same.")],
-    bucket: Annotated[str, typer.Option(help="A bucket to write to; everything is deleted again.")],
-    region: Annotated[str, typer.Option(help="For the signatures.")] = "us-east-1",
+    endpoint: Annotated[list[str] | None, typer.Option(help="The store's URL; repeat it for its other nodes.")] = None,
+    bucket: Annotated[str | None, typer.Option(help="A bucket to write to.", show_default="a temporary one")] = None,
+    keys: Annotated[
+        str | None, typer.Option(metavar="ACCESS:SECRET", help="Credentials.", show_default="those of AWS's tools")
+    ] = None,
+    region: Annotated[str, typer.Option(help="The region to sign for.")] = DEFAULT_REGION,
     clients: Annotated[int, typer.Option(min=2, max=200, help="Concurrent clients.")] = 16,
-    operations: Annotated[int, typer.Option(min=200, help="About how many requests.")] = 6000,
+    operations: Annotated[int, typer.Option(min=200, max=1_000_000, help="Requests to send, at least.")] = 20_000,
     application: Annotated[
         str | None, typer.Option("--for", help=f"Fail only for what this needs: {', '.join(PROFILES)}.")
     ] = None,
-    seed: Annotated[int, typer.Option(min=0, help="The seed of all random choices.")] = 1,
-    junit: Annotated[Path | None, typer.Option(help="Write a JUnit file, too.")] = None,
-    as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object and nothing else.")] = False,
+    system: Annotated[
+        str | None, typer.Option("--break", metavar="SYSTEM", help="Start this plug-in, and test it under faults.")
+    ] = None,
+    faults: Annotated[
+        str | None, typer.Option(help="With --break: faults, with commas.", show_default="those it declares")
+    ] = None,
+    options: Annotated[
+        list[str] | None, typer.Option("--set", metavar="NAME=VALUE", help="With --break: an option of the plug-in.")
+    ] = None,
+    with_tlc: Annotated[bool, typer.Option("--tlc/--no-tlc", help="Have TLC replay the history, too.")] = True,
+    seed: Annotated[int, typer.Option(min=0, help="Decides the choices of clients and faults.")] = 1,
+    runs: Annotated[Path, typer.Option(help="Where the run's directory is created.")] = RUNS,
+    junit: Annotated[Path | None, typer.Option(help="Write the JUnit report here, too.")] = None,
+    as_json: Annotated[bool, typer.Option("--json", help="Print the certificate as JSON and nothing else.")] = False,
 ) -> None:
     """Find out whether an S3 endpoint keeps the promises that applications rely on.
 
-    Many clients write, read, list and delete in one bucket at once, and race for conditional writes. Each promise is
-    seen to hold, or broken by a few requests, which are printed as lines for the AWS CLI. Keys are taken from
-    AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or wherever else AWS's tools look.
+    Concurrent clients write, read, list and race, and delete all they wrote. Each promise is seen to hold, or is
+    broken by a few requests, which are shown as curl lines. The run's directory gets the history and the reports.
 
     \b
-    Example: tracegen s3 --endpoint http://127.0.0.1:9000 --bucket test
+    Example: tracegen s3 --endpoint http://127.0.0.1:9000
              tracegen s3 --endpoint https://a --endpoint https://b --bucket test --for slatedb
+             tracegen s3 --break amberio --faults kill,partition
     """
-    began_s = time.monotonic()
     try:
         if application is not None and application not in PROFILES:
             raise HarnessError(f"--for is {application!r}; use one of {', '.join(PROFILES)}")
-        endpoints = _endpoints(endpoint, bucket, region, clients)
+        if bool(endpoint) == bool(system) or (endpoint and (faults or options)):
+            raise HarnessError("give either --endpoint URL, or --break SYSTEM with its --faults and --set")
+        target = _target(endpoint or (), bucket, region, keys)
+        settings = Settings(clients, operations, seed, tlc.locate() if with_tlc else None)
+        runs.mkdir(parents=True, exist_ok=True)
         with Progress("s3") as progress:
-            findings = certify(endpoints, clients, operations, seed, progress.notify)
-        if endpoints.unknown > UNKNOWN_MAX * endpoints.calls:
-            raise HarnessError(f"{endpoints.unknown} of {endpoints.calls} requests were not answered: no verdict")
-    except HarnessError as error:
-        echo(f"tracegen: {error}", err=True)
-        raise typer.Exit(2) from None
-    certificate = Certificate(
-        schema=SCHEMA,
-        endpoints=tuple(endpoint),
-        bucket=bucket,
-        requests=endpoints.calls,
-        unanswered=endpoints.unknown,
-        seconds=round(time.monotonic() - began_s, 1),
-        findings=tuple(findings),
-        unmet=fit(findings),
-    )
-    if junit is not None:
-        junit.write_bytes(_junit(findings))
+            if system:
+                loaded, kinds = load(system, parse_options(options or [])), faults.split(",") if faults else None
+                places = new_run(runs, loaded.name)
+                run = certify_under_faults(loaded, kinds, target, settings, places, progress.notify)
+            else:
+                places = new_run(runs, "-".join(_NAME.findall(urlsplit(target.urls[0]).netloc)))
+                run = certify(target, settings, places, progress.notify)
+            certificate = asyncio.run(_until_terminated(run))
+        write_reports(certificate, places.root)
+        if junit is not None:
+            junit.write_bytes(as_junit(certificate))
+    except (HarnessError, CannotCheck, OSError, BotoCoreError, ClientError, asyncio.CancelledError) as error:
+        _fail(error)
     if as_json:
         echo_json(certificate)
     else:
-        _print(certificate)
-    broken = any(each.verdict == "broken" for each in findings)
-    raise typer.Exit(int(broken if application is None else bool(certificate.unmet[application])))
+        echo(as_text(certificate))
+    raise typer.Exit(certificate.exit_code(application))
 
 
-def _endpoints(urls: Sequence[str], bucket: str, region: str, clients: int) -> Endpoints:
+def _fail(error: BaseException) -> NoReturn:
+    for line in (str(error) or "interrupted, so there is no verdict", *getattr(error, "__notes__", ())):
+        echo(f"tracegen: {line}", err=True)
+    raise typer.Exit(2) from None
+
+
+async def _until_terminated(run: Awaitable[Certificate]) -> Certificate:
+    """The first signal ends the run, which then cleans up. A second one ends the clean-up."""
+    task = asyncio.ensure_future(run)
+    for number in (signal.SIGINT, signal.SIGTERM):
+        asyncio.get_running_loop().add_signal_handler(number, task.cancel)
+    return await task
+
+
+def _target(urls: Sequence[str], bucket: str | None, region: str, keys: str | None) -> Target:
+    for option, name in (("--bucket", bucket), ("--region", region)):
+        if name is not None and not _NAME.fullmatch(name):
+            raise HarnessError(f"{option} is {name!r}; use a name of letters, digits, dots and hyphens")
+    origins = tuple(map(_origin, urls))
+    if keys is None:
+        return Target(origins, bucket, region, botocore.session.Session().get_credentials() if urls else None)
+    access, _, secret = keys.rpartition(":")
+    if not access or not secret or not keys.isprintable():
+        raise HarnessError("--keys must be the access key, a colon, and the secret key")
+    return Target(origins, bucket, region, Credentials(access, secret))
+
+
+def _origin(url: str) -> str:
     try:
-        return Endpoints(urls, bucket, region, clients)
-    except ValueError as error:
-        raise HarnessError(f"--endpoint: {error}") from None
-
-
-def _print(certificate: Certificate) -> None:
-    console = Terminal(stderr=False, markup=False)
-    table = Table(box=None, pad_edge=False)
-    table.add_column("promise")
-    table.add_column("verdict")
-    table.add_column("seen", justify="right")
-    for finding in certificate.findings:
-        table.add_row(finding.promise, finding.verdict, f"{finding.observations:,}")
-    console.print(table)
-    for finding in certificate.findings:
-        if finding.why:
-            console.print(f"\n{finding.promise}: {finding.verdict}: {finding.why}\n  ({finding.says})")
-            for call in finding.calls:
-                console.print(f"  {call}")
-    console.print()
-    for name, unmet in certificate.unmet.items():
-        console.print(f"{name:14} {'has what it needs' if not unmet else 'lacks ' + ', '.join(unmet)}")
-    requests = (
-        f"{certificate.requests:,} requests in {certificate.seconds:g} s, {certificate.unanswered} without an answer"
-    )
-    console.print(f"\n{requests}; nothing was left in {certificate.bucket}")
-
-
-def _junit(findings: Sequence[Finding]) -> bytes:
-    suite = ElementTree.Element("testsuite", name="tracegen s3", tests=str(len(findings)))
-    for finding in findings:
-        case = ElementTree.SubElement(suite, "testcase", classname="s3", name=finding.promise)
-        if finding.verdict == "broken":
-            ElementTree.SubElement(case, "failure", message=finding.why).text = "\n".join(finding.calls)
-        elif finding.verdict != "held":
-            ElementTree.SubElement(case, "skipped", message=f"{finding.verdict}: {finding.why}")
-    return bytes(ElementTree.tostring(suite, encoding="utf-8", xml_declaration=True))
+        parts = urlsplit(url)
+        has_host = bool((parts.hostname or "").encode("idna")) and parts.port != 0 and "@" not in parts.netloc
+        if has_host and parts.scheme in ("http", "https") and not parts.path.strip("/") and not parts.query:
+            return f"{parts.scheme}://{parts.netloc}"
+    except ValueError:
+        pass
+    raise HarnessError(f"--endpoint is {url!r}; use http://HOST:PORT or https://HOST, and --bucket for the bucket")

@@ -1,88 +1,59 @@
-"""Races of conditional writes: all clients try at once, and exactly one may succeed."""
+"""Races of conditional writes: several clients try the same condition at once, and only one may succeed.
 
-from collections.abc import Callable, Sequence
-from functools import partial
+Each race has two heats: to create a key with If-None-Match, and to replace the winner's object with If-Match.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
 from typing import Final
 
-from tracegen.certificate.calls import Call
-from tracegen.certificate.clients import Clients
+from msgspec.structs import replace
 
-NOT_OFFERED: Final = ("NotImplemented", "InvalidArgument", "UnsupportedOperation")
-"""The error codes of stores that do not support a condition."""
-PART: Final = b"part of an upload"
+from checker.consistency.s3.calls import Request
+from tracegen.certificate import connection, multipart
+from tracegen.certificate.session import Session, together
 
-
-def try_races(clients: Clients, rounds: int) -> None:
-    """In each round, race to create an object, to replace it, and to create another by a multipart upload."""
-    for number in range(rounds):
-        key = f"{clients.prefix}race/{number}"
-        created = _race(clients, "one-creator", partial(_create, clients, key))
-        if created is not None:
-            _race(clients, "one-successor", partial(_replace, clients, key, created.etag))
-        _complete(clients, f"{clients.prefix}race/{number}-parts")
+SLOW_BYTES: Final = 64 * 1024
+UPLOADS_MAX: Final = 8
 
 
-def _create(clients: Clients, key: str, client: int) -> Call:
-    return clients.ask(client, "put_object", Key=key, Body=f"created by {client}".encode(), IfNoneMatch="*")
+async def race_puts(session: Session) -> None:
+    """All clients put at once."""
+
+    async def heat(put: Request) -> None:
+        await together(session.send(client, replace(put, body=session.body())) for client in range(session.clients))
+
+    await _race(session, "race", heat)
 
 
-def _replace(clients: Clients, key: str, etag: str, client: int) -> Call:
-    return clients.ask(client, "put_object", Key=key, Body=f"replaced by {client}".encode(), IfMatch=f'"{etag}"')
+async def race_slow_bodies(session: Session) -> None:
+    """A second body begins while the first is paused, so a store that checks only on arrival lets both through."""
+
+    async def send(client: int, put: Request) -> None:
+        await asyncio.sleep(client * connection.PAUSE_S / 2)
+        await session.send(client, replace(put, body=session.body(SLOW_BYTES), delivery="slow"))
+
+    await _race(session, "slow", lambda put: together(send(client, put) for client in (0, 1)))
 
 
-def _race(clients: Clients, promise: str, attempt: Callable[[int], Call]) -> Call | None:
-    """The winner's call; None if there is none or it is unknown."""
-    calls = clients.together(attempt)
-    winners = _judge(clients, promise, calls)
-    if winners is None:
-        return None
-    found = clients.ask(0, "get_object", Key=calls[0].asked["Key"])
-    if found.is_unknown or any(call.is_unknown for call in calls):
-        return None
-    winner = winners[0]
-    is_his = found.digest == winner.digest
-    wrong = "what is there is not what the winner wrote"
-    clients.findings.check("refused-without-effect", is_his, wrong, winner, found)
-    return winner if is_his else None
+async def race_completions(session: Session) -> None:
+    """Clients prepare an upload each, and complete them at once."""
 
-
-def _judge(clients: Clients, promise: str, calls: Sequence[Call]) -> list[Call] | None:
-    """The successful calls, or None if there are none or too many. A call without an answer may have succeeded, too."""
-    findings = clients.findings
-    missing = next((call for call in calls if call.code in NOT_OFFERED or call.status == 501), None)
-    if missing is not None:
-        findings.not_offered(promise, f"{missing.status} {missing.code}")
-        return None
-    winners = [call for call in calls if call.is_done]
-    unknown = any(call.is_unknown for call in calls)
-    if len(winners) > 1:
-        findings.broken(promise, f"{len(winners)} of {len(calls)} succeeded", winners[:2])
-        return None
-    if not winners and not unknown:
-        findings.broken(promise, f"none of {len(calls)} succeeded", calls[:2])
-        return None
-    if not unknown:
-        findings.held(promise)
-    return winners or None
-
-
-def _complete(clients: Clients, key: str) -> None:
-    def prepare(client: int) -> tuple[str, str]:
-        begun = clients.ask(client, "create_multipart_upload", Key=key)
-        upload = str(begun.reply.get("UploadId", ""))
-        if not upload:
-            return "", ""
-        return upload, clients.ask(client, "upload_part", Key=key, UploadId=upload, PartNumber=1, Body=PART).etag
-
-    prepared = clients.together(prepare)
-    if not all(upload and etag for upload, etag in prepared):
-        return
-
-    def complete(client: int) -> Call:
-        upload, etag = prepared[client]
-        parts = {"Parts": [{"PartNumber": 1, "ETag": f'"{etag}"'}]}
-        return clients.ask(
-            client, "complete_multipart_upload", Key=key, UploadId=upload, MultipartUpload=parts, IfNoneMatch="*"
+    async def heat(put: Request) -> None:
+        clients = range(min(session.clients, UPLOADS_MAX))
+        prepared = await together(multipart.prepare(session, client, put.key) for client in clients)
+        await together(
+            session.send(client, replace(completion, if_match=put.if_match, if_none_match=put.if_none_match))
+            for client, completion in enumerate(prepared)
+            if completion is not None
         )
 
-    _judge(clients, "one-completion", clients.together(complete))
+    await _race(session, "completions", heat)
+
+
+async def _race(session: Session, purpose: str, heat: Callable[[Request], Awaitable[object]]) -> None:
+    key = f"{session.folder(purpose)}key"
+    await heat(Request("PutObject", key, if_none_match=True))
+    if etag := (await session.get(0, key)).reply.etag:
+        await heat(Request("PutObject", key, if_match=etag))
+        await session.get(1, key)

@@ -1,293 +1,263 @@
-"""A small S3 server, either correct or with one flaw: it tests the certificate."""
+"""A small S3 bucket with one switch for each promise, which breaks it. It tests the certificate.
+
+It shares no code with what it tests. small_s3_server.py serves it over HTTP.
+"""
 
 import base64
 import hashlib
-import threading
-import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass, field
-from email.utils import formatdate
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+import re
+from collections import Counter, defaultdict
+from dataclasses import dataclass, field, replace
 from itertools import count
-from typing import Any, Final, Literal
-from urllib.parse import parse_qsl, unquote, urlsplit
-from xml.etree import ElementTree
+from typing import Final, NamedTuple
+from urllib.parse import unquote
 from xml.sax.saxutils import escape
 
-KEPT: Final = ("content-type", "cache-control", "content-disposition", "content-encoding")
-RANGES: Final = "ranges"
-"""A flaw beside those named like promises: ranges have one byte too many."""
-RACE_S: Final = 0.02
-"""How long a server that checks before it locks leaves to concurrent writes."""
+KEPT: Final = ("content-type", "cache-control", "content-disposition", "x-amz-meta-", "x-amz-checksum-sha256")
 
 
-Trouble = Literal["", "throttle", "cut", "lose", "hang"]
-"""503 SlowDown; a connection closed before the request has an effect, or after; no answer for a second."""
+class Message(NamedTuple):
+    method: str
+    key: str
+    query: dict[str, str]
+    headers: dict[str, str]
+    body: bytes = b""
 
 
 @dataclass
-class Stored:
-    body: bytes
-    about: dict[str, str] = field(default_factory=dict)
+class Response:
+    status: int
+    body: bytes = b""
+    headers: dict[str, str] = field(default_factory=dict)
+
+
+@dataclass
+class Version:
+    """Without a body, it is a delete marker."""
+
+    body: bytes | None
+    headers: dict[str, str] = field(default_factory=dict)
+    id: str = "null"
 
     @property
     def etag(self) -> str:
-        return f'"{hashlib.md5(self.body, usedforsecurity=False).hexdigest()}"'
+        return f'"{hashlib.md5(self.body or b"", usedforsecurity=False).hexdigest()}"'
 
 
-class Store:
-    """The objects of one bucket. `flaw` is the promise that it breaks; "" for none.
+def element(tag: str, *children: str, **fields: object) -> str:
+    inner = "".join(f"<{name}>{escape(str(value))}</{name}>" for name, value in fields.items())
+    return f"<{tag}>{inner}{''.join(children)}</{tag}>"
 
-    `trouble` decides what happens to each request, by its number.
-    """
+
+def document(tag: str, *children: str, **fields: object) -> Response:
+    return Response(200, element(tag, *children, **fields).encode())
+
+
+def error(status: int, code: str) -> Response:
+    return Response(status, element("Error", Code=code).encode())
+
+
+class Bucket:
+    """`flaw` is the promise that it breaks, or empty."""
 
     def __init__(self, flaw: str = "") -> None:
         self.flaw = flaw
-        self.lock = threading.RLock()
-        self.objects: dict[str, Stored] = {}
-        self.before: dict[str, Stored] = {}
-        self.lists: dict[str, int] = {}
+        self.is_versioned = False
+        self.versions: dict[str, list[Version]] = defaultdict(list)
         self.uploads: dict[str, tuple[str, dict[int, bytes]]] = {}
-        self.numbers = count(1)
-        self.reads = count(1)
-        self.requests = count(1)
-        self.trouble: Callable[[int], Trouble] = lambda _: ""
+        self._previous: dict[str, Version] = {}
+        self._looks: Counter[tuple[str, str]] = Counter()
+        self._ids = map(str, count(1))
 
-    def refuses(self, key: str, headers: dict[str, str]) -> bool:
-        """Does a precondition of this write fail?"""
-        found = self.objects.get(key)
-        if headers.get("if-none-match") == "*" and found is not None:
-            return True
-        wanted = headers.get("if-match")
-        return wanted is not None and (found is None or found.etag != wanted)
+    @property
+    def is_empty(self) -> bool:
+        return not self.uploads and not any(self.versions.values())
 
-    def write(self, key: str, stored: Stored, headers: dict[str, str], flaw: str) -> bool:
-        """Write unless a precondition fails. A server with this flaw checks it before it takes the lock."""
-        if self.flaw == flaw:
-            if self.refuses(key, headers):
-                return False
-            time.sleep(RACE_S)
-            headers = {}
-        with self.lock:
-            if self.refuses(key, headers):
-                return False
-            if key in self.objects:
-                self.before[key] = self.objects[key]
-            self.objects[key] = stored
-            self.lists.setdefault(key, 0)
-            return True
+    def handle(self, message: Message) -> Response:
+        if not message.key:
+            return self._list(message.query) if message.method == "GET" else self._administer(message)
+        if "uploads" in message.query or "uploadId" in message.query:
+            return self._upload(message)
+        if message.method == "DELETE":
+            return self._delete(message.key, message.query.get("versionId"))
+        return self._put(message) if message.method == "PUT" else self._get(message)
 
+    def refusal(self, message: Message) -> Response | None:
+        """The reply to a write whose condition is false."""
+        found, wanted = self._current(message.key), message.headers.get("if-match")
+        if wanted and found.body is None:
+            return None if self.flaw == "linearizable-conditions" else error(404, "NoSuchKey")
+        if (wanted and wanted != found.etag) or ("if-none-match" in message.headers and found.body is not None):
+            is_confused = self.flaw == "justified-refusals"
+            return error(409, "ConditionalRequestConflict") if is_confused else error(412, "PreconditionFailed")
+        return None
 
-class Handler(BaseHTTPRequestHandler):
-    protocol_version = "HTTP/1.1"
-    store: Store
-    trouble: Trouble
+    def _current(self, key: str) -> Version:
+        return self.versions[key][-1] if self.versions.get(key) else Version(None)
 
-    def log_message(self, format: str, *args: Any) -> None: ...
+    def _visible(self, key: str, how: str) -> Version:
+        """What a "read" or a "list" finds. With some flaws, the first or second one after a write is stale.
 
-    def do_GET(self) -> None:
-        self._serve()
-
-    do_PUT = do_POST = do_DELETE = do_HEAD = do_GET
-
-    def _serve(self) -> None:
-        url = urlsplit(self.path)
-        asked = dict(parse_qsl(url.query, keep_blank_values=True))
-        key = unquote(url.path).removeprefix("/").partition("/")[2]
-        headers = {name.lower(): value for name, value in self.headers.items()}
-        body = self.rfile.read(int(headers.get("content-length", 0)))
-        self.trouble = self.store.trouble(next(self.store.requests))
-        if self.trouble == "hang":
-            time.sleep(1)
-        if self.trouble in ("cut", "hang"):
-            self.close_connection = True
-        elif self.trouble == "throttle":
-            self._refuse(503, "SlowDown")
-        elif not key:
-            self._uploads() if "uploads" in asked else self._list(asked)
-        elif "uploads" in asked or "uploadId" in asked:
-            self._upload(key, asked, headers, body)
-        elif self.command == "PUT":
-            self._put(key, headers, body)
-        elif self.command == "DELETE":
-            self._delete(key)
+        Those hit only one probe's key, so that which other promises they break does not depend on the interleaving.
+        """
+        current, previous = self._current(key), self._previous.get(key, Version(None))
+        self._looks[key, how] += 1
+        if self._looks[key, how] == 1:
+            is_stale = self.flaw == f"{how}-after-{'delete' if current.body is None else 'write'}"
         else:
-            self._get(key, headers)
+            flaw = "linearizable-reads" if previous.body is None else "monotonic-reads"
+            is_stale = (how, self._looks[key, how], self.flaw) == ("read", 2, flaw) and current.body is not None
+        return previous if is_stale and "/lifetime-" in key else current
 
-    def _answer(self, status: int, body: bytes = b"", headers: dict[str, str] | None = None) -> None:
-        if self.trouble == "lose":
-            self.close_connection = True
-            return
-        self.send_response(status)
-        for name, value in (headers or {}).items():
-            self.send_header(name, value)
-        self.send_header("content-length", str(len(body)))
-        self.end_headers()
-        if self.command != "HEAD":
-            self.wfile.write(body)
+    def _write(self, key: str, version: Version) -> dict[str, str]:
+        self._previous[key] = self._current(key)
+        self._looks[key, "read"] = self._looks[key, "list"] = 0
+        if not self.is_versioned:
+            self.versions[key] = [] if version.body is None else [version]
+            return {}
+        self.versions[key].append(replace(version, id=next(self._ids)))
+        return {"x-amz-version-id": self._current(key).id}
 
-    def _refuse(self, status: int, code: str) -> None:
-        self._answer(status, f"<Error><Code>{code}</Code></Error>".encode())
+    def _administer(self, message: Message) -> Response:
+        if message.method == "DELETE":
+            return Response(204) if self.is_empty else error(409, "BucketNotEmpty")
+        self.is_versioned |= "versioning" in message.query
+        keys = re.findall("<Key>(.*?)</Key>", message.body.decode())
+        for key in keys[:1] if self.flaw == "bulk-deletes" else keys:
+            self._delete(key, None)
+        return document("DeleteResult", *(element("Deleted", Key=key) for key in keys))
 
-    def _put(self, key: str, headers: dict[str, str], body: bytes) -> None:
-        store = self.store
-        if source := headers.get("x-amz-copy-source"):
-            found = store.objects[unquote(source).removeprefix("/").partition("/")[2]]
-            store.objects[key] = found if store.flaw == "copies-are-whole" else Stored(found.body, found.about)
-            self._answer(200, f"<CopyObjectResult><ETag>{escape(found.etag)}</ETag></CopyObjectResult>".encode())
-            return
-        if self._is_damaged(headers, body):
-            if store.flaw == "refused-without-effect":
-                store.objects[key] = Stored(body)
-            self._refuse(400, "BadDigest")
-            return
-        about = {name: value for name, value in headers.items() if name in KEPT or name.startswith("x-amz-meta-")}
-        if store.flaw == "metadata-is-kept":
-            about.pop("cache-control", None)
-        stored = Stored(body, about)
-        if store.flaw == "copies-are-whole" and key in store.objects:
-            store.objects[key].body = body  # the copy shares this object
-            stored = store.objects[key]
-        flaw = "one-creator" if "if-none-match" in headers else "one-successor"
-        if store.write(key, stored, headers, flaw):
-            self._answer(200, headers={"etag": stored.etag})
-        else:
-            self._refuse(412, "PreconditionFailed")
+    def _delete(self, key: str, version: str | None) -> Response:
+        if version is None:
+            return Response(204, headers=self._write(key, Version(None)))
+        self.versions[key] = [each for each in self.versions[key] if each.id != version]
+        return Response(204)
 
-    def _is_damaged(self, headers: dict[str, str], body: bytes) -> bool:
-        digests = {
-            "content-md5": hashlib.md5(body, usedforsecurity=False).digest(),
-            "x-amz-checksum-sha256": hashlib.sha256(body).digest(),
-        }
+    def _body(self, message: Message, flaw: str) -> bytes:
+        """What was sent, or else the source of the copy."""
+        if source := message.headers.get("x-amz-copy-source"):
+            body = self._current(unquote(source).split("/", 2)[2]).body or b""
+            return body[:-1] if self.flaw == flaw and len(body) > 1000 else body
+        return message.body
+
+    def _put(self, message: Message) -> Response:
+        kept = {name: value for name, value in message.headers.items() if name.startswith(KEPT)}
+        if self.flaw == "kept-metadata":
+            kept.pop("cache-control", None)
+        version = Version(self._body(message, "whole-copies"), kept)
+        if self._is_damaged(message):
+            if self.flaw == "refused-without-effect":
+                self._write(message.key, version)
+            return error(400, "BadDigest")
+        return self.refusal(message) or self._acknowledge(message.key, version)
+
+    def _acknowledge(self, key: str, version: Version) -> Response:
+        return replace(
+            document("Result", ETag=version.etag), headers={"etag": version.etag, **self._write(key, version)}
+        )
+
+    def _is_damaged(self, message: Message) -> bool:
+        kinds = (("content-md5", "md5", "content-md5"), ("x-amz-checksum-sha256", "sha256", "checksums"))
         return any(
-            name in headers and base64.b64decode(headers[name]) != expected for name, expected in digests.items()
+            base64.b64decode(message.headers[header]) != hashlib.new(algorithm, message.body).digest()
+            for header, algorithm, flaw in kinds
+            if header in message.headers and self.flaw != flaw
         )
 
-    def _delete(self, key: str) -> None:
-        with self.store.lock:
-            found = self.store.objects.pop(key, None)
-            if found is not None:
-                self.store.before[key] = found
-                self.store.lists[key] = 0
-        self._answer(204)
+    def _get(self, message: Message) -> Response:
+        found, versions = self._visible(message.key, "read"), self.versions.get(message.key, [])
+        if wanted := message.query.get("versionId"):
+            found = next((each for each in versions if each.id == wanted), Version(None))
+        elif self.flaw == "delete-markers":
+            found = next((each for each in reversed(versions) if each.body is not None), found)
+        if found.body is None:
+            return error(404, "NoSuchKey")
+        if message.headers.get("if-match", found.etag) != found.etag and self.flaw != "conditional-reads":
+            return error(412, "PreconditionFailed")
+        etag = '"another"' if (self.flaw, message.method) == ("one-etag", "HEAD") else found.etag
+        response = Response(200, found.body, {"etag": etag, **found.headers})
+        if "range" in message.headers:
+            return self._range(response, message.headers["range"])
+        if self.flaw == "whole-bodies" and "/lifetime-" in message.key and (old := self._previous[message.key].body):
+            response.body = old[:50] + found.body[50:]
+        return response
 
-    def _get(self, key: str, headers: dict[str, str]) -> None:
-        store = self.store
-        with store.lock:
-            found = store.objects.get(key)
-            before = store.before.get(key)
-        is_late = store.flaw == "reads-are-linearizable" and found and before and self._is_seventh()
-        if is_late or (store.flaw == "read-after-delete" and found is None):
-            found = before
-        if found is None:
-            self._refuse(404, "NoSuchKey")
-            return
-        body, etag = found.body, found.etag
-        if before and store.flaw == "whole-bodies" and self._is_seventh():
-            half = len(body) // 2
-            body = before.body[:half] + body[half:]
-        if self.command == "HEAD" and store.flaw == "one-etag":
-            etag = '"another"'
-        about = {"etag": etag, "last-modified": formatdate(usegmt=True), **found.about}
-        if wanted := headers.get("range"):
-            first, last = (int(number) for number in wanted.removeprefix("bytes=").split("-"))
-            last += store.flaw == RANGES
-            if first >= len(body):
-                self._refuse(416, "InvalidRange")
-                return
-            about["content-range"] = f"bytes {first}-{min(last, len(body) - 1)}/{len(body)}"
-            self._answer(206, body[first : last + 1], about)
-            return
-        self._answer(200, body, about)
+    def _range(self, whole: Response, wanted: str) -> Response:
+        first, last = wanted.removeprefix("bytes=").split("-")
+        start = int(first) if first else max(0, len(whole.body) - int(last))
+        body = whole.body[start : int(last) + 1 + (self.flaw == "exact-ranges") if first and last else None]
+        described = f"bytes {start}-{start + len(body) - 1}/{len(whole.body)}"
+        return Response(206, body, {**whole.headers, "content-range": described})
 
-    def _is_seventh(self) -> bool:
-        return next(self.store.reads) % 7 == 0
-
-    # -- lists
-
-    def _list(self, asked: dict[str, str]) -> None:
-        store, prefix, most = self.store, asked.get("prefix", ""), int(asked.get("max-keys", "1000"))
-        with store.lock:
-            there = dict(store.objects)
-            if store.flaw == "list-after-write":
-                there = {key: stored for key, stored in there.items() if store.lists.get(key, 1)}
-            elif store.flaw == "list-after-delete":
-                there = {**{key: old for key, old in store.before.items() if not store.lists.get(key, 1)}, **there}
-            for key in store.lists:
-                if key.startswith(prefix):
-                    store.lists[key] += 1
-        keys = sorted((key for key in there if key.startswith(prefix)), key=str.encode)
-        keys = [key for key in keys if key > asked.get("continuation-token", "")]
-        delimiter = asked.get("delimiter", "")
-        groups = {key[: at + 1] for key in keys if delimiter and (at := key.find(delimiter, len(prefix))) >= 0}
-        keys = [key for key in keys if not any(key.startswith(group) for group in groups)]
-        page, more = keys[:most], len(keys) > most
-        token = f"<NextContinuationToken>{escape(page[-1])}</NextContinuationToken>" if more else ""
-        if store.flaw == "lists-by-pages" and more:
-            page = page[:-1]
-        entries = "".join(
-            f"<Contents><Key>{escape(key)}</Key><ETag>{escape(there[key].etag)}</ETag></Contents>" for key in page
+    def _list(self, query: dict[str, str]) -> Response:
+        prefix, limit = query.get("prefix", ""), int(query.get("max-keys", 1000))
+        keys = sorted(key for key in self.versions if key.startswith(prefix))
+        if "uploads" in query:
+            uploads = {} if self.flaw == "listed-uploads" else self.uploads
+            own = (element("Upload", Key=k, UploadId=u) for u, (k, _) in uploads.items() if k.startswith(prefix))
+            return document("ListMultipartUploadsResult", *own)
+        return (
+            self._list_versions(keys, query, limit) if "versions" in query else self._list_objects(keys, query, limit)
         )
-        entries += "".join(
-            f"<CommonPrefixes><Prefix>{escape(each)}</Prefix></CommonPrefixes>" for each in sorted(groups)
-        )
-        truncated = f"<IsTruncated>{str(more).lower()}</IsTruncated>"
-        self._answer(200, f"<ListBucketResult>{truncated}{token}{entries}</ListBucketResult>".encode())
 
-    def _uploads(self) -> None:
-        found = "".join(
-            f"<Upload><Key>{escape(key)}</Key><UploadId>{upload}</UploadId></Upload>"
-            for upload, (key, _) in self.store.uploads.items()
-        )
-        self._answer(200, f"<ListMultipartUploadsResult>{found}</ListMultipartUploadsResult>".encode())
+    def _list_objects(self, keys: list[str], query: dict[str, str], limit: int) -> Response:
+        entries = {}
+        for key in keys:
+            at = key.find(query.get("delimiter", "\0"), len(query.get("prefix", "")))
+            if (found := self._visible(key, "list")).body is None:
+                continue
+            if at < 0:
+                entries[key] = element("Contents", Key=key, ETag=found.etag)
+            else:
+                entries[key[: at + 1]] = element("CommonPrefixes", Prefix=key[: at + 1])
+        after = query.get("continuation-token") or query.get("marker") or query.get("start-after", "")
+        names = [name for name in entries if name > after]
+        if after and self.flaw == ("paged-lists" if "list-type" in query else "paged-lists-v1"):
+            names = [name for name in entries if name >= after]
+        token = "NextContinuationToken" if "list-type" in query else "NextMarker"
+        more = {"IsTruncated": "true", token: names[limit - 1]} if len(names) > limit else {}
+        page = sorted(names[:limit], key=str.lower if self.flaw == "sorted-lists" else str)
+        return document("ListBucketResult", *(entries[name] for name in page), **more)
 
-    # -- multipart uploads
+    def _list_versions(self, keys: list[str], query: dict[str, str], limit: int) -> Response:
+        entries = {
+            (key, each.id): element(
+                "DeleteMarker" if each.body is None else "Version",
+                Key=key,
+                VersionId=each.id,
+                ETag=each.etag,
+                IsLatest=str(each is self._current(key)).lower(),
+            )
+            for key in keys
+            for each in self.versions[key][:: 1 if self.flaw == "version-order" else -1]
+        }
+        names, more = list(entries), {}
+        if "key-marker" in query:
+            del names[: names.index((query["key-marker"], query["version-id-marker"])) + 1]
+        if len(names) > limit:
+            key, version = names[limit - 1]
+            more = {"IsTruncated": "true", "NextKeyMarker": key, "NextVersionIdMarker": version}
+        return document("ListVersionsResult", *(entries[name] for name in names[:limit]), **more)
 
-    def _upload(self, key: str, asked: dict[str, str], headers: dict[str, str], body: bytes) -> None:
-        store, upload = self.store, asked.get("uploadId", "")
-        if "uploads" in asked:
-            upload = str(next(store.numbers))
-            store.uploads[upload] = key, {}
-            self._answer(200, f"<Result><UploadId>{upload}</UploadId></Result>".encode())
-        elif upload not in store.uploads:
-            self._refuse(404, "NoSuchUpload")
-        elif self.command == "PUT":
-            store.uploads[upload][1][int(asked["partNumber"])] = body
-            if store.flaw == "uploads-at-once":
-                store.objects[key] = Stored(body)
-            self._answer(200, headers={"etag": Stored(body).etag})
-        elif self.command == "DELETE":
-            if store.flaw != "uploads-aborted":
-                del store.uploads[upload]
-            self._answer(204)
-        else:
-            self._complete(key, upload, headers, body)
+    def _upload(self, message: Message) -> Response:
+        upload = message.query.get("uploadId") or next(self._ids)
+        if "uploads" in message.query:
+            self.uploads[upload] = message.key, {}
+            return document("InitiateMultipartUploadResult", UploadId=upload)
+        if upload not in self.uploads:
+            is_accepted = (self.flaw, message.method) == ("aborted-uploads", "PUT")
+            return Response(200) if is_accepted else error(404, "NoSuchUpload")
+        if message.method == "DELETE":
+            del self.uploads[upload]
+            return Response(204)
+        if message.method == "POST":
+            return self.refusal(message) or self._complete(message, self.uploads.pop(upload)[1])
+        number = int(message.query["partNumber"])
+        body = self.uploads[upload][1][number] = self._body(message, "part-copies")
+        if self.flaw == "atomic-uploads" and number > 1:
+            self._write(message.key, Version(body))
+        return replace(document("CopyPartResult", ETag=Version(body).etag), headers={"etag": Version(body).etag})
 
-    def _complete(self, key: str, upload: str, headers: dict[str, str], body: bytes) -> None:
-        numbers = [
-            int(each.text or 0) for each in ElementTree.fromstring(body).iter() if each.tag.endswith("PartNumber")
-        ]
-        _, parts = self.store.uploads[upload]
-        stored = Stored(b"".join(parts[number] for number in numbers))
-        if not self.store.write(key, stored, headers, "one-completion"):
-            self._refuse(412, "PreconditionFailed")
-            return
-        self.store.uploads.pop(upload, None)
-        self._answer(200, f"<Result><ETag>{escape(stored.etag)}</ETag></Result>".encode())
-
-
-@contextmanager
-def serving(flaw: str = "") -> Iterator[tuple[str, Store]]:
-    """The server's URL, and its store."""
-    store = Store(flaw)
-    handler = type("Bound", (Handler,), {"store": store})
-    server = ThreadingHTTPServer(("127.0.0.1", 0), handler)
-    server.daemon_threads = True
-    thread = threading.Thread(target=server.serve_forever, daemon=True)
-    thread.start()
-    try:
-        yield f"http://127.0.0.1:{server.server_port}", store
-    finally:
-        server.shutdown()
-        server.server_close()
+    def _complete(self, message: Message, parts: dict[int, bytes]) -> Response:
+        numbers = re.findall(rb"<PartNumber>(\d+)", message.body)
+        return self._acknowledge(message.key, Version(b"".join(parts[int(number)] for number in numbers)))
