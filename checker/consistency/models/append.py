@@ -214,6 +214,8 @@ class _Analysis:
         source, target, value = self._name(edge.source), self._name(edge.target), brief(edge.value)
         if edge.kind == "ww":
             observer = self._name(self._lists[edge.key].observer)
+            if edge.value not in self._lists[edge.key].order:
+                return f"{observer} read the append of {source} to {edge.key}, but not {value}, which {target} appended"
             return f"{source} appended to {edge.key} before {target} appended {value}, as the read of {observer} shows"
         if edge.kind == "wr":
             return f"{source} appended {value} to {edge.key}, and {target} read it"
