@@ -112,6 +112,11 @@ def _summary(verdict: SystemVerdict) -> str:
         for each in verdict.faults
     ] or ["no faults were injected"]
     lines += [f"note: {crash.splitlines()[0]}; see its log" for crash in verdict.crashes]
+    if verdict.failures:
+        lines += ["", f"the clients' most frequent errors (the nodes' logs are in {Path(verdict.run, 'logs')}):"]
+        lines += [f"{each.count:8,}  {each.outcome}: {each.example}" for each in verdict.failures]
+    if verdict.anomalies and verdict.faults:
+        lines.append("note: a fault near an anomaly need not be its cause; try again with --faults none")
     if verdict.traces is not None:
         lines.append(f"traces: {verdict.traces}, {verdict.events:,} events")
     report = RunPlaces(Path(verdict.run)).html

@@ -6,7 +6,6 @@ import json
 import random
 import secrets
 import time
-from collections import Counter
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from typing import Any, Final
@@ -17,6 +16,7 @@ from checker.consistency import Operation
 from tracegen.errors import HarnessError
 from tracegen.systems.calling import call, describe
 from tracegen.systems.cluster import SystemCluster
+from tracegen.systems.failures import frequent_failures
 from tracegen.systems.plugin import Call, Client, Refused
 from tracegen.systems.workloads import Session, Workload
 
@@ -79,8 +79,8 @@ class Load:
         for function in sorted({each.function for each in operations}):
             own = [each for each in operations if each.function == function]
             if all(each.outcome != "ok" for each in own):
-                ((error, count),) = Counter(each.error or "no answer" for each in own).most_common(1)
-                lines.append(f"no {function} succeeded; {count} of {len(own)} ended with: {error}")
+                most = frequent_failures(own)[0]
+                lines.append(f"no {function} succeeded; {most.count} of {len(own)} ended with: {most.example}")
         return lines
 
     def _steps(self, session: Session) -> None:

@@ -15,6 +15,7 @@ from tracegen.places import RunPlaces
 from tracegen.progress import Notify
 from tracegen.systems.cluster import running
 from tracegen.systems.events import judge_events
+from tracegen.systems.failures import Failures, frequent_failures
 from tracegen.systems.faults import FAULT_S, Injected, Injector, chosen_faults
 from tracegen.systems.load import Load
 from tracegen.systems.plugin import System
@@ -44,6 +45,7 @@ class SystemVerdict(Verdict, frozen=True, kw_only=True):
 
     `crashes` are nodes that ended by themselves; they are restarted, and do not change the status. `traces` is the
     status from `checker verify`, if the system has a manifest, and `events` the number that it has judged.
+    `failures` are the clients' most frequent errors.
     """
 
     system: str
@@ -53,6 +55,7 @@ class SystemVerdict(Verdict, frozen=True, kw_only=True):
     run: str
     faults: list[Injected]
     crashes: list[str]
+    failures: list[Failures]
     traces: str | None = None
     events: int = 0
 
@@ -80,6 +83,7 @@ def run_system(system: System, settings: Settings, places: RunPlaces, notify: No
         run=str(places.root),
         faults=recorded.faults,
         crashes=recorded.crashes,
+        failures=frequent_failures(recorded.history.operations),
     )
     if system.manifest is not None:
         notify("judging the traces")

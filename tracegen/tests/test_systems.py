@@ -81,6 +81,26 @@ class Cut(ToySystem):
     assert ElementTree.parse(Path(verdict["run"], "junit.xml")).find(".//failure") is not None
 
 
+def test_errors_that_no_model_judges_are_counted_in_the_summary() -> None:
+    Path("sloppy.py").write_text(f"""{IMPORTS}
+errors = [Refused("HTTP 503"), Refused("HTTP 507"), *(KeyError(f"k{{n}}") for n in range(3))]
+
+class SloppyClient(ToyClient):
+    def invoke(self, call):
+        if errors:
+            raise errors.pop()
+        return super().invoke(call)
+
+class Sloppy(ToySystem):
+    nodes = ["n1"]
+    def client(self, node): return SloppyClient(node.address)
+""")
+    arguments = ("--clients", "1", "--faults", "pause", "--seconds", "0", "--fault-seconds", "0.1")
+    summary = tracegen("system", "sloppy.py", *arguments).stdout
+    for line in ("3  unknown: KeyError: 'k2' (sloppy.py:", "1  refused: HTTP 503", "1  refused: HTTP 507"):
+        assert line in summary
+
+
 def test_a_partition_that_the_nodes_bypass_gives_no_verdict() -> None:
     Path("direct.toml").write_text(TOY_TOML.replace("n1.advertised", "n1.listen"))
     (reason,) = verdict_on("direct.toml", 2, "--faults", "partition", "--fault-seconds", "0.1")["reasons"]
