@@ -1,0 +1,30 @@
+"""Makes a node of embedded SurrealDB: each line that it receives is a statement, and each answer a line of JSON.
+
+Run by the interpreter that has SurrealDB, as `python server.py HOST PORT URL`. It knows nothing of the harness.
+"""
+
+import asyncio
+import json
+import sys
+
+from surrealdb import AsyncSurreal
+
+
+async def main(host: str, port: str, url: str) -> None:
+    """Open the database, and only then the port, which tells the harness that the node is ready."""
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        async for line in reader:
+            (answer,) = (await db.query_raw(line.decode()))["result"]
+            writer.write(json.dumps([answer["status"], answer["result"]]).encode() + b"\n")
+        writer.close()
+
+    async with AsyncSurreal(url) as db:
+        await db.use("test", "test")
+        await db.query("DEFINE TABLE IF NOT EXISTS list")
+        server = await asyncio.start_server(serve, host, int(port))
+        await server.serve_forever()
+
+
+if __name__ == "__main__":
+    asyncio.run(main(*sys.argv[1:]))
