@@ -27,7 +27,7 @@ from impl.errors import (
     RangeNotSatisfiable,
     ReplacedMeanwhile,
 )
-from impl.model import SYSTEM_START, Head
+from impl.model import SYSTEM_START, Head, present
 from impl.node.archiving.archivist import Archivist
 from impl.node.archiving.evictor import Evictor
 from impl.node.archiving.fetcher import Fetcher
@@ -196,7 +196,7 @@ class Tiering(Collector):
         `began_s` is when the write began. Raises OutcomeUnknown if the archive takes too long or fails: then the write
         is chosen, and shipped later. Raises NotArchived if it refuses this object; the write is chosen, and set aside.
         """
-        head = chosen.result.head
+        head = present(chosen.result.head)  # a deletion is forgotten only once it is settled in the archive
         # a change of an imported object's tags stays here, as its body is only in the archive
         if self._settings.mode_of(path) != "write_through" or head is None or head.is_imported:
             return
