@@ -183,7 +183,7 @@ class _Run:
                 self._problems += await await_import(self._shared)
             self._problems += await read_everything(self._shared)
             if must_live:
-                self._problems += await write_everywhere(self._shared)
+                self._problems += await write_everywhere(self._shared, self._scenario)
             if self._cluster.archive is not None:
                 self._notify("comparing the archive with what clients may read")
                 self._problems += await audit(self._shared, self._scenario, self._recorder.recorded())

@@ -12,6 +12,7 @@ from typing import Final
 from tracegen.backend.face import Connection
 from tracegen.errors import Lost, NotSent
 from tracegen.history import Operation, Outcome
+from tracegen.scenario import Scenario
 from tracegen.systems.amberio.workload.asked import Write
 from tracegen.systems.amberio.workload.bodies import body
 from tracegen.systems.amberio.workload.client import Shared
@@ -20,6 +21,9 @@ from tracegen.systems.amberio.workload.shapes import UNCONDITIONAL, Result
 ANSWERED_S: Final = 30.0
 """A node may wait for a part from a silent peer, for at most `part_s` in impl/node/limits.py."""
 SUCCEEDS_S: Final = 10.0
+BACKLOG_S: Final = 25.0
+"""A full write-back backlog refuses writes. Without healing, the node that should ship may lack the head, and another
+one takes over only after this long (impl/node/archiving/archivist.py)."""
 LOOK_AGAIN_S: Final = 0.1
 SIZE_BYTES: Final = 24
 CLIENTS: Final = "final-alive-"
@@ -35,17 +39,19 @@ async def await_answers(under_way: Callable[[], list[str]]) -> list[str]:
     return [f"{request} is not answered {ANSWERED_S:g} s after all faults are healed" for request in under_way()]
 
 
-async def write_everywhere(shared: Shared) -> list[str]:
+async def write_everywhere(shared: Shared, scenario: Scenario) -> list[str]:
     """One line for each node at which no new write succeeds although all faults are healed."""
     nodes = shared.cluster.nodes
-    written = await asyncio.gather(*(_write_at(node, at, shared) for at, node in enumerate(nodes)))
+    may_lag = scenario.archive.lag_bytes_max and not scenario.cluster.heal_every_s
+    within_s = SUCCEEDS_S + (BACKLOG_S if may_lag else 0)
+    written = await asyncio.gather(*(_write_at(node, at, shared, within_s) for at, node in enumerate(nodes)))
     return [problem for problem in written if problem is not None]
 
 
-async def _write_at(node: str, at: int, shared: Shared) -> str | None:
+async def _write_at(node: str, at: int, shared: Shared, within_s: float) -> str | None:
     """Write a new value at this node until that succeeds, or the time is up."""
     clock = asyncio.get_running_loop().time
-    end_s = clock() + SUCCEEDS_S
+    end_s = clock() + within_s
     connection = shared.cluster.connection(node)
     path = shared.keys[at % len(shared.keys)]
     if shared.window.is_full(path):
@@ -57,7 +63,7 @@ async def _write_at(node: str, at: int, shared: Shared) -> str | None:
                 return None
             if clock() >= end_s:
                 status = "no answer" if result is None else f"status {result.status}"
-                return f"no write succeeds at {node} {SUCCEEDS_S:g} s after all faults are healed: put {path}: {status}"
+                return f"no write succeeds at {node} {within_s:g} s after all faults are healed: put {path}: {status}"
             await asyncio.sleep(LOOK_AGAIN_S)
     finally:
         connection.close()

@@ -1,0 +1,16 @@
+"""Seeds that once showed a bug of the server (spec/FOUND.md), or a false accusation by the harness.
+
+A change of timing may lead a seed elsewhere, so these are a net, and no substitute for a test of each bug.
+"""
+
+from pathlib import Path
+
+import pytest
+
+from tracegen.swarm.trial import try_seed
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("seed", [287, 365, 535, 752, 903, 1481, 1717, 1732, 2170])
+def test_a_seed_that_once_failed_passes(seed: int, tmp_path: Path) -> None:
+    assert try_seed(seed, (), tmp_path).found == ()
