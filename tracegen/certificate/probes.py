@@ -1,6 +1,7 @@
 """Short fixed sequences of requests, so that no promise is tested only by chance.
 
 Each has a folder of its own. The reader is another client than the writer, at another address if there are several.
+Stores have separate code for puts, parts and copies, and for each kind of read, so one does not vouch for another.
 """
 
 import asyncio
@@ -19,6 +20,8 @@ LARGE_BYTES: Final = 300_000
 RANGES: Final = ("0-49", "1000-70000", "299000-", "-64", "299900-999999")
 NAMES: Final = ("a b", "a+b", "a%2Fb", "a-b", "a/b", "a/c/1", "a/c/2", "a0", "a\u00e9", "a\U0001f600", "b/1", "Z", "z~")
 """In byte order, a/b is between a-b and a0. No name is also a directory, which stores on file systems rule out."""
+ESCAPED_NAME: Final = "a b+c%2Fd&\u00e9"
+"""It changes if it is decoded once too often or too seldom, as a URL, a form or XML."""
 METADATA: Final = {
     "content-type": "application/x-certificate",
     "cache-control": "max-age=17",
@@ -40,7 +43,7 @@ async def lifetime(session: Session) -> None:
 
 
 async def reads(session: Session) -> None:
-    """Read metadata, ranges of all three forms, and with If-Match of the current and of an older object."""
+    """Read metadata, ranges of all three forms, and in every way with If-Match of the current and an older object."""
     key = f"{session.folder('reads')}key"
     old = await session.put(WRITER, key)
     new = await session.send(WRITER, Request("PutObject", key, session.body(LARGE_BYTES), metadata=METADATA))
@@ -50,7 +53,12 @@ async def reads(session: Session) -> None:
     for wanted in ("", *RANGES):
         await session.send(READER, Request("GetObject", key, range=wanted))
     for put in (old, new):
-        await session.send(READER, Request("GetObject", key, if_match=put.reply.etag))
+        await _read_in_every_way(session, Request("GetObject", key, if_match=put.reply.etag))
+
+
+async def _read_in_every_way(session: Session, get: Request) -> None:
+    for read in (get, replace(get, range=RANGES[0]), replace(get, action="HeadObject")):
+        await session.send(READER, read)
 
 
 async def lists(session: Session) -> None:
@@ -67,14 +75,17 @@ async def lists(session: Session) -> None:
 
 
 async def bulk_delete(session: Session) -> None:
-    """Delete two of three objects in one request, with a key that does not exist."""
+    """Delete two of three objects in one request, with a key that does not exist; then one with an unusual name."""
     folder = session.folder("bulk")
-    keys = tuple(folder + name for name in "abcd")
-    for key in keys[:3]:
+    keys = tuple(folder + name for name in (ESCAPED_NAME, "kept", "b", "c", "missing"))
+    for key in keys[:-1]:
         await session.put(WRITER, key)
-    await session.send(WRITER, Request("DeleteObjects", keys=keys[1:]))
+        await session.get(READER, key)  # a cache may remember the object
+    for batch in (keys[2:], keys[:1]):
+        await session.send(WRITER, Request("DeleteObjects", keys=batch))
     for key in keys:
         await session.get(READER, key)
+    await session.pages(READER, Request("ListObjectsV2", folder))
 
 
 async def conditions(session: Session) -> None:
@@ -104,6 +115,22 @@ async def checksums(session: Session) -> None:
         await session.get(READER, put.key)
 
 
+async def spoiled_parts(session: Session) -> None:
+    """Send a part again, with a wrong Content-MD5 and with half a body; then complete the upload with the first one."""
+    key = f"{session.folder('spoiled')}key"
+    created = await multipart.create(session, WRITER, key)
+    if not created.is_ok:
+        return
+    part = Request("UploadPart", key, upload=created.reply.upload, part=1)
+    intact = await session.send(WRITER, replace(part, body=session.body(), checksum="md5"))
+    damaged = await session.send(WRITER, replace(part, body=session.body(), checksum="md5", delivery="damaged"))
+    if intact.is_ok and damaged.outcome == "refused":
+        await session.send(WRITER, replace(part, body=session.body(LARGE_BYTES), delivery="cut"))
+        await asyncio.sleep(connection.PAUSE_S)
+        await session.send(WRITER, multipart.completion([intact]))
+        await session.get(READER, key)
+
+
 async def broken_connections(session: Session) -> None:
     """Hang up in mid-body on a new and on an existing key, and on a third key before the reply."""
     folder = session.folder("broken")
@@ -121,7 +148,7 @@ async def broken_connections(session: Session) -> None:
 async def completed_upload(session: Session) -> None:
     """Send parts at once, one again, one that is not used, and one after the completion."""
     key = f"{session.folder('upload')}key"
-    created = await multipart.create(session, WRITER, key)
+    created = await session.send(WRITER, Request("CreateMultipartUpload", key, metadata=METADATA))
     if not created.is_ok:
         return
     parts = await together(multipart.add_part(session, number % 2, created, number) for number in (1, 2, 3))
@@ -157,11 +184,12 @@ async def copies(session: Session) -> None:
     """Copy an object whole and as a part, then replace and delete the source."""
     folder = session.folder("copy")
     source, whole, in_parts = (folder + name for name in ("source", "whole", "in-parts"))
-    put = await session.put(WRITER, source, LARGE_BYTES)
+    put = await session.send(WRITER, Request("PutObject", source, session.body(LARGE_BYTES), metadata=METADATA))
     created = await multipart.create(session, READER, in_parts)
     if not put.is_ok:
         return
     copy = Request("CopyObject", whole, put.request.body, source=source)
+    await session.get(READER, whole)  # a cache may remember the miss
     sent = [await session.send(READER, copy)]
     if created.is_ok:
         part = replace(copy, action="UploadPartCopy", key=in_parts, upload=created.reply.upload, part=1)
@@ -189,7 +217,7 @@ async def versions(session: Session) -> None:
     await _look_at_versions(session, key)
     await session.pages(READER, Request("ListObjectVersions", key, limit=2))
     for put in puts:
-        await session.send(READER, Request("GetObject", key, version=put.reply.version))
+        await _read_in_every_way(session, Request("GetObject", key, version=put.reply.version))
     for made in (marker, puts[-1]):
         if made.reply.version:
             await session.send(WRITER, Request("DeleteObject", key, version=made.reply.version))
@@ -203,6 +231,6 @@ async def _look_at_versions(session: Session, key: str) -> None:
 
 PROBES: Final = (
     *(broken_connections, lifetime, reads, lists, bulk_delete),
-    *(conditions, checksums, completed_upload, aborted_upload, copies),
+    *(conditions, checksums, spoiled_parts, completed_upload, aborted_upload, copies),
 )
 """Those that need no versioning. A request that is abandoned comes first, so that it has landed before the clean-up."""

@@ -15,7 +15,7 @@ from tracegen.certificate.profiles import DURABILITY, PROFILES
 from tracegen.certificate.session import Target
 
 SCHEMA: Final = 2
-PROBE_VERSION: Final = 2
+PROBE_VERSION: Final = 3
 """Raise it when requests or checks change so that the same store may get another verdict."""
 _NO_VERSIONS: Final = "no versions were seen; leave --bucket out, or name a bucket with versioning"
 _UNOBSERVED: Final = {

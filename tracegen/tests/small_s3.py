@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from itertools import count
 from typing import Final, NamedTuple
 from urllib.parse import unquote
-from xml.sax.saxutils import escape
+from xml.sax.saxutils import escape, unescape
 
 KEPT: Final = ("content-type", "cache-control", "content-disposition", "x-amz-meta-", "x-amz-checksum-sha256")
 
@@ -64,7 +64,7 @@ class Bucket:
         self.flaw = flaw
         self.is_versioned = False
         self.versions: dict[str, list[Version]] = defaultdict(list)
-        self.uploads: dict[str, tuple[str, dict[int, bytes]]] = {}
+        self.uploads: dict[str, tuple[Message, dict[int, bytes]]] = {}
         self._previous: dict[str, Version] = {}
         self._looks: Counter[tuple[str, str]] = Counter()
         self._ids = map(str, count(1))
@@ -122,7 +122,7 @@ class Bucket:
         if message.method == "DELETE":
             return Response(204) if self.is_empty else error(409, "BucketNotEmpty")
         self.is_versioned |= "versioning" in message.query
-        keys = re.findall("<Key>(.*?)</Key>", message.body.decode())
+        keys = [unescape(key) for key in re.findall("<Key>(.*?)</Key>", message.body.decode())]
         for key in keys[:1] if self.flaw == "bulk-deletes" else keys:
             self._delete(key, None)
         return document("DeleteResult", *(element("Deleted", Key=key) for key in keys))
@@ -133,18 +133,25 @@ class Bucket:
         self.versions[key] = [each for each in self.versions[key] if each.id != version]
         return Response(204)
 
+    def _source(self, message: Message) -> Version | None:
+        source = message.headers.get("x-amz-copy-source")
+        return self._current(unquote(source).split("/", 2)[2]) if source else None
+
     def _body(self, message: Message, flaw: str) -> bytes:
         """What was sent, or else the source of the copy."""
-        if source := message.headers.get("x-amz-copy-source"):
-            body = self._current(unquote(source).split("/", 2)[2]).body or b""
+        if source := self._source(message):
+            body = source.body or b""
             return body[:-1] if self.flaw == flaw and len(body) > 1000 else body
         return message.body
 
-    def _put(self, message: Message) -> Response:
-        kept = {name: value for name, value in message.headers.items() if name.startswith(KEPT)}
+    def _metadata(self, origin: Message | Version) -> dict[str, str]:
+        kept = {name: value for name, value in origin.headers.items() if name.startswith(KEPT)}
         if self.flaw == "kept-metadata":
             kept.pop("cache-control", None)
-        version = Version(self._body(message, "whole-copies"), kept)
+        return kept
+
+    def _put(self, message: Message) -> Response:
+        version = Version(self._body(message, "whole-copies"), self._metadata(self._source(message) or message))
         if self._is_damaged(message):
             if self.flaw == "refused-without-effect":
                 self._write(message.key, version)
@@ -194,7 +201,9 @@ class Bucket:
         keys = sorted(key for key in self.versions if key.startswith(prefix))
         if "uploads" in query:
             uploads = {} if self.flaw == "listed-uploads" else self.uploads
-            own = (element("Upload", Key=k, UploadId=u) for u, (k, _) in uploads.items() if k.startswith(prefix))
+            own = (
+                element("Upload", Key=m.key, UploadId=u) for u, (m, _) in uploads.items() if m.key.startswith(prefix)
+            )
             return document("ListMultipartUploadsResult", *own)
         return (
             self._list_versions(keys, query, limit) if "versions" in query else self._list_objects(keys, query, limit)
@@ -242,7 +251,7 @@ class Bucket:
     def _upload(self, message: Message) -> Response:
         upload = message.query.get("uploadId") or next(self._ids)
         if "uploads" in message.query:
-            self.uploads[upload] = message.key, {}
+            self.uploads[upload] = message, {}
             return document("InitiateMultipartUploadResult", UploadId=upload)
         if upload not in self.uploads:
             is_accepted = (self.flaw, message.method) == ("aborted-uploads", "PUT")
@@ -251,13 +260,16 @@ class Bucket:
             del self.uploads[upload]
             return Response(204)
         if message.method == "POST":
-            return self.refusal(message) or self._complete(message, self.uploads.pop(upload)[1])
+            return self.refusal(message) or self._complete(message, *self.uploads.pop(upload))
+        if self._is_damaged(message):
+            return error(400, "BadDigest")
         number = int(message.query["partNumber"])
         body = self.uploads[upload][1][number] = self._body(message, "part-copies")
         if self.flaw == "atomic-uploads" and number > 1:
             self._write(message.key, Version(body))
         return replace(document("CopyPartResult", ETag=Version(body).etag), headers={"etag": Version(body).etag})
 
-    def _complete(self, message: Message, parts: dict[int, bytes]) -> Response:
+    def _complete(self, message: Message, creation: Message, parts: dict[int, bytes]) -> Response:
         numbers = re.findall(rb"<PartNumber>(\d+)", message.body)
-        return self._acknowledge(message.key, Version(b"".join(parts[int(number)] for number in numbers)))
+        body = b"".join(parts[int(number)] for number in numbers)
+        return self._acknowledge(message.key, Version(body, self._metadata(creation)))

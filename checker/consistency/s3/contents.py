@@ -1,14 +1,15 @@
 """Checks what reads return: bytes, ranges, ETags, checksums and metadata. Spec: WholeBodies, NoDamagedBodies."""
 
 import math
+from collections.abc import Mapping
 
 from checker.consistency.s3.calls import PUTS, READS, Call, body_digest, content, digest
 from checker.consistency.s3.findings import Findings
 from checker.consistency.s3.keys import KeyHistory
 
 
-def check_contents(key: KeyHistory, findings: Findings) -> None:
-    """Judge every successful read of a key against the write that it returns."""
+def check_contents(key: KeyHistory, keys: Mapping[str, KeyHistory], findings: Findings) -> None:
+    """Judge every successful read of a key against the write that it returns. `keys` are all of its folder."""
     for owners in key.by_etag.values():
         if len(owners) > 1:
             findings.violate("one-etag", "different bytes have the same ETag", *owners[:2])
@@ -25,6 +26,7 @@ def check_contents(key: KeyHistory, findings: Findings) -> None:
             put = _check_range(key, call, findings) if call.request.range else _check_body(key, call, findings)
         if put is not None:
             _check_headers(put, call, findings)
+            _check_metadata(_metadata_origin(key, put, keys), put, call, findings)
             findings.held["refused-without-effect"] += first_refusal_us < call.invoke_us
 
 
@@ -64,7 +66,8 @@ def _explain_body(key: KeyHistory, read: Call) -> tuple[str, str, list[Call]]:
     for call in senders:
         if call.request.delivery == "cut":
             return "broken-connections", "the read returns a body that was never sent to its end", [call]
-        if call.request.action in PUTS and body_digest(call.request.body) == read.reply.digest:
+        is_write = call.request.action in PUTS or (call.request.delivery == "damaged" and call.outcome == "refused")
+        if is_write and body_digest(call.request.body) == read.reply.digest:
             return "refused-without-effect", "the read returns the body of a refused write", [call]
     senders = senders or [call for call in earlier if call.overlaps(read)] or earlier[-1:]
     promises = {_body_promise(key, call) for call in senders}
@@ -101,18 +104,32 @@ def _check_headers(put: Call, read: Call, findings: Findings) -> None:
     if read.request.if_match:
         is_wanted = read.request.if_match in (read.reply.etag, put.reply.etag)
         findings.check("conditional-reads", is_wanted, "the read returns an object with another ETag", put, read)
-    if put.request.metadata:
+
+
+def _metadata_origin(key: KeyHistory, put: Call, keys: Mapping[str, KeyHistory]) -> Call | None:
+    """The call that gave an object its metadata: the creation of its upload, the write of its source, or the put."""
+    request = put.request
+    if request.upload:
+        return next((call for call in key.calls if call.reply.upload == request.upload), None)
+    if request.source in keys and request.action == "CopyObject" and not request.metadata:
+        return keys[request.source].puts.get(body_digest(request.body))
+    return put
+
+
+def _check_metadata(origin: Call | None, put: Call, read: Call, findings: Findings) -> None:
+    if origin is not None and origin.request.metadata:
         found = read.reply.metadata
-        changed = [name for name, value in put.request.metadata.items() if found.get(name) != value]
+        changed = [name for name, value in origin.request.metadata.items() if found.get(name) != value]
         reason = ", ".join(f"{name} is {repr(found[name]) if name in found else 'missing'}" for name in changed)
-        findings.check("kept-metadata", not changed, reason, put, read)
+        findings.check("kept-metadata", not changed, reason, origin, put, read)
 
 
 def _check_damaged(key: KeyHistory, put: Call, findings: Findings) -> None:
     """A refusal counts only if the store accepts the same kind of checksum when it is right."""
     promise = "content-md5" if put.request.checksum == "md5" else "checksums"
     if not put.is_ok:
-        is_understood = any(call.is_ok and call.request.checksum == put.request.checksum for call in key.puts.values())
+        alike = (call for call in key.calls if call.request.action == put.request.action)
+        is_understood = any(call.is_ok and call.request.checksum == put.request.checksum for call in alike)
         findings.held[promise] += is_understood and put.reply.status == 400
     elif promise == "checksums" and not any(call.reply.sha256 for call in key.calls):
         findings.not_offered[promise] = "the store ignores x-amz-checksum-sha256, and never reports one"

@@ -45,7 +45,7 @@ def judge_calls(calls: Sequence[Call], findings: Findings) -> None:
     for own in folders_of(calls).values():
         keys = key_histories(own)
         for key in keys.values():
-            check_contents(key, findings)
+            check_contents(key, keys, findings)
             check_freshness(key, findings)
         check_uploads(own, findings)
         check_versions(own, keys, findings)

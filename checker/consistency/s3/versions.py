@@ -6,7 +6,7 @@ Only requests that overlap no write of their key are judged: for those it is cer
 from collections.abc import Mapping, Sequence
 from itertools import combinations
 
-from checker.consistency.s3.calls import DELETES, WRITES, Call, Entry, body_digest, grouped
+from checker.consistency.s3.calls import DELETES, READS, WRITES, Call, Entry, body_digest, grouped
 from checker.consistency.s3.findings import Findings
 from checker.consistency.s3.keys import KeyHistory
 from checker.consistency.s3.listings import listings
@@ -28,8 +28,8 @@ def check_versions(calls: Sequence[Call], keys: Mapping[str, KeyHistory], findin
         for listing in quiet:
             _check_listing(listing, writes, findings)
         for read in keys[name].calls:
-            is_answered = read.request.action == "GetObject" and (read.is_ok or read.is_missing)
-            if is_answered and not read.request.range and _is_quiet(writes, read, read):
+            is_answered = read.request.action in READS and (read.is_ok or read.is_missing)
+            if is_answered and _is_quiet(writes, read, read):
                 _check_read(read, writes, quiet, findings)
 
 
@@ -99,7 +99,8 @@ def _check_order(pages: Sequence[Call], existing: Versions, findings: Findings) 
 def _check_read(read: Call, writes: Sequence[Call], quiet: Sequence[Sequence[Call]], findings: Findings) -> None:
     existing = _existing(writes, read)
     if made := existing.get(read.request.version):
-        findings.check(_promise(made), _returns(read, made), "the version is not read as it was written", made, read)
+        reason = "the version is not read as it was written"
+        findings.check(_promise(made), _returns(read, made, writes), reason, made, read)
     if read.request.version:
         return
     for pages in quiet:
@@ -107,8 +108,14 @@ def _check_read(read: Call, writes: Sequence[Call], quiet: Sequence[Sequence[Cal
         if len(latest) == 1 and pages[-1].precedes(read) and _is_quiet(writes, pages[0], read):
             last = [write for write in writes if write.precedes(read)][-1]
             reason = "the read does not agree with the version that is listed as the latest"
-            findings.check(_promise(last), _returns(read, latest[0]), reason, *latest, last, *pages, read)
+            findings.check(_promise(last), _returns(read, latest[0], writes), reason, *latest, last, *pages, read)
 
 
-def _returns(read: Call, write: Call) -> bool:
-    return read.is_missing if write.request.action in DELETES else read.reply.digest == body_digest(write.request.body)
+def _returns(read: Call, write: Call, writes: Sequence[Call]) -> bool:
+    if write.request.action in DELETES:
+        return read.is_missing
+    if read.request.action == "HeadObject" or read.request.range:
+        # An ETag that no write got says nothing about the version; it breaks one-etag.
+        others = {each.reply.etag for each in writes} - {write.reply.etag, ""}
+        return read.is_ok and read.reply.etag not in others
+    return read.reply.digest == body_digest(write.request.body)
