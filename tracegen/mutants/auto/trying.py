@@ -5,6 +5,7 @@ show. Those that are left share the remaining attempts (`mutants/groups.py`).
 """
 
 import math
+import random
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from functools import cache, partial
@@ -26,7 +27,7 @@ SLOWER_MAX: Final = 4
 """A run hangs if it takes this many times the processor time of the honest server with probes, plus HANGS_AFTER_S."""
 BREADTH_PER_S: Final = 5
 """A second of a run is worth as much as reaching this many more mutants of a module."""
-GROUP_MAX: Final = 32
+GROUP_MAX: Final = 12
 
 Result = Literal["caught", "hung", "argued", "survived", "not reached"]
 Runner = Callable[[Attempt, Sequence[Change], float], Run]
@@ -104,6 +105,7 @@ class Trials:
     def try_together(self, chosen: Sequence[Made], attempt: Attempt) -> None:
         """Try in this attempt all of these mutants that it may catch, and no earlier one has."""
         left = [made for made in chosen if attempt in self._hits(made) and self._is_open(made, attempt)]
+        random.Random(str(attempt)).shuffle(left)  # one mutant may hide another, but not in every attempt
         for group in grouped({made.name: Mutant((made.change,)).places() for made in left}, GROUP_MAX):
             for _ in culprits(group, partial(self._fails, attempt)):
                 pass  # `_fails` has kept the result
