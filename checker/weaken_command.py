@@ -5,7 +5,6 @@ import random
 import shlex
 import shutil
 import tempfile
-from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
@@ -57,44 +56,21 @@ def weaken_command(
     try:
         if keep_log and (only or sample):
             raise CannotCheck("--keep-log is for a run of all weakenings: leave out --only and --sample")
-        with ExitStack() as stack:
-            scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="weaken-")))
-            spec = _snapshot(manifests.read(manifest or manifests.find()), scratch / "modules")
+        with tempfile.TemporaryDirectory(prefix="weaken-") as scratch:
+            spec = _snapshot(manifests.read(manifest or manifests.find()), Path(scratch, "modules"))
             every = weakenings(spec)
             chosen = _chosen(every, only, sample, seed)
             tool = tlc.locate(tlc_jar)
-            with console.status("the corpus, as the spec is …") as status:
-                corpora = []
-                for run in runs:
-                    corpora.append(Corpus(tool, spec, run, timeout_s))
-                    _print_corpus(console, run, corpora[-1])
-                models = _models(spec, model_states)
-                judges = Judges(corpora, ModelJudge(tool, models, timeout_s), each, jobs or os.cpu_count() or 1)
-                left = iter(range(len(chosen), -1, -1))
-
-                def seen(one: Judged) -> None:
-                    console.print(_line(one), markup=False)
-                    status.update(f"{next(left) - 1} weakenings left …")
-
-                status.update(f"{len(chosen)} weakenings in the corpus …")
-                judged = judges.judge(chosen, seen)
+            corpora = [_corpus(console, tool, spec, run, timeout_s) for run in runs]
+            models = _models(spec, model_states)
+            judges = Judges(corpora, ModelJudge(tool, models, timeout_s), each, jobs or os.cpu_count() or 1)
+            judged = _judge(console, judges, chosen)
         survivors = read_survivors(spec.path.parent / "twins" / "survivors.toml")
         result = report(judged, chosen, survivors, whole=len(chosen) == len(every))
         if keep_log:
-            ended = os.times()
             options = [*(["--manifest", manifest] if manifest else []), *(["--each"] if each else [])]
             words = [*runs, *options, "--model-states", model_states, "--jobs", judges.jobs]
-            log = WeakenLog(
-                command=f"checker weaken {shlex.join(map(str, words))} --keep-log",
-                traces=sum(len(corpus.names) for corpus in corpora),
-                events=sum(corpus.events for corpus in corpora),
-                model_states_max=model_states,
-                models=[model.name for model in models],
-                seconds=round(ended.elapsed - began.elapsed),
-                cpu_seconds=round(_cpu_seconds(ended) - _cpu_seconds(began)),
-                report=result,
-            )
-            keep_weaken_log(spec.path.parent, spec.name, log)
+            keep_weaken_log(spec.path.parent, spec.name, _log(words, corpora, models, model_states, began, result))
     except CannotCheck as error:
         echo(f"could not check: {error}", err=True)
         raise typer.Exit(2) from None
@@ -103,6 +79,38 @@ def weaken_command(
     else:
         _summarize(console, result)
     raise typer.Exit(result.exit_code)
+
+
+def _judge(console: Console, judges: Judges, chosen: list[Weakening]) -> list[Judged]:
+    left = reversed(range(len(chosen)))
+    with console.status(f"{len(chosen)} weakenings in the corpus …") as status:
+
+        def seen(one: Judged) -> None:
+            console.print(_line(one), markup=False)
+            status.update(f"{next(left)} weakenings left …")
+
+        return judges.judge(chosen, seen)
+
+
+def _log(
+    words: list[object],
+    corpora: list[Corpus],
+    models: list[Model],
+    states_max: int,
+    began: os.times_result,
+    result: Report,
+) -> WeakenLog:
+    ended = os.times()
+    return WeakenLog(
+        command=f"checker weaken {shlex.join(map(str, words))} --keep-log",
+        traces=sum(len(corpus.names) for corpus in corpora),
+        events=sum(corpus.events for corpus in corpora),
+        model_states_max=states_max,
+        models=[model.name for model in models],
+        seconds=round(ended.elapsed - began.elapsed),
+        cpu_seconds=round(_cpu_seconds(ended) - _cpu_seconds(began)),
+        report=result,
+    )
 
 
 def _cpu_seconds(times: os.times_result) -> float:
@@ -129,11 +137,14 @@ def _chosen(every: list[Weakening], only: list[str] | None, sample: int | None, 
     return chosen
 
 
-def _print_corpus(console: Console, run: Path, corpus: Corpus) -> None:
+def _corpus(console: Console, tool: tlc.Tool, spec: Manifest, run: Path, timeout_s: float) -> Corpus:
+    with console.status("the corpus, as the spec is …"):
+        corpus = Corpus(tool, spec, run, timeout_s)
     console.print(
         f"{run}: {len(corpus.names)} traces with {corpus.events:,} events; the spec accepts {len(corpus.accepted)}",
         markup=False,
     )
+    return corpus
 
 
 def _line(one: Judged) -> str:
