@@ -1,5 +1,9 @@
 """The commands of `checker`."""
 
+import signal
+import sys
+import traceback
+
 import typer
 
 from checker.conditions_command import conditions_command
@@ -8,6 +12,8 @@ from checker.exit_codes import EXIT_CODES
 from checker.explore_command import explore_command
 from checker.model_command import model_command
 from checker.new_spec.command import new_spec_command
+from checker.signals import stop_signals
+from checker.terminal import echo
 from checker.verify_command import verify_command
 from checker.weaken_command import weaken_command
 
@@ -30,4 +36,13 @@ def _commands() -> None:
 
 
 def main() -> None:
-    app()
+    """The entry point of the command `checker`."""
+    for number in stop_signals():
+        signal.signal(number, signal.default_int_handler)  # unwind as after Ctrl-C, which stops the JVMs
+    try:
+        app()
+    except Exception as error:  # Python's own exit code, 1, would mean "refused"
+        frame = traceback.extract_tb(error.__traceback__)[-1]
+        echo(f"could not check: {type(error).__name__}: {error} ({frame.filename}:{frame.lineno})", err=True)
+        echo("Unless the input is damaged, this is a bug in the checker; please report it.", err=True)
+        sys.exit(2)

@@ -21,6 +21,7 @@ from checker.load import NO_KEY, ONLY_KEY, Event, TraceFile, Traces
 from checker.manifest import Kind, Manifest
 from checker.mapping import Log, lookup, matches
 from checker.order import Instant, instant
+from checker.untrusted import is_truncated
 
 ONLY_NODE: Final = "system"
 """The node of all events, if the log names none."""
@@ -150,7 +151,7 @@ def _entries(path: Path, log: Log, notes: list[str]) -> Iterator[_Entry]:
                 _Entry(path, number, each) for each in (otlp.spans(record) if log.format == "otlp" else [record])
             )
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-            if number < len(lines) or isinstance(error, msgspec.ValidationError):
+            if number < len(lines) or not is_truncated(line, error):
                 raise CannotCheck(f"{path}:{number}: is not {log.format} ({error}): {line[:80]!r}") from error
             notes.append(f"{path}:{number}: the last line is truncated, as a killed process leaves it; left out")
 

@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from pathlib import Path
+from typing import Final
 
 import msgspec
 
@@ -10,6 +11,8 @@ from checker import manifest as manifests
 from checker.errors import CannotCheck
 from checker.load import Traces
 from checker.operations import HISTORY, Operation
+
+INSTALLED: Final = Path(__file__).resolve().parent.parent
 
 
 class RunFile(msgspec.Struct, frozen=True):
@@ -42,22 +45,26 @@ def read_run_file(run_dir: Path) -> RunFile:
         return RunFile()
     try:
         return msgspec.json.decode(path.read_bytes(), type=RunFile)
-    except msgspec.DecodeError as error:
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise CannotCheck(f"{path}: {error}") from error
 
 
 def manifest_of(run_dir: Path) -> Path:
-    """The manifest that a run names, or else the only one in ./spec. Raises CannotCheck if it cannot be found.
+    """The manifest that a run names, or else the only one in ./spec. Raises CannotCheck if there is no such one.
 
-    A relative path is tried from the run, from the working directory, and from where the checker is installed.
+    A manifest runs code: Python models, jars, and classes beside its modules. So a run only chooses among the user's
+    own, in ./spec, and those installed with the checker. The working directory does not count if it is in the run.
     """
-    named = read_run_file(run_dir).manifest
-    if not named:
-        return manifests.find()
-    for folder in (run_dir, Path(), Path(__file__).parent.parent):
-        if (folder / named).is_file():
-            return folder / named
-    raise CannotCheck(f"{run_dir / 'run.json'}: its manifest {named} does not exist here; name one with --manifest")
+    named = read_run_file(run_dir).manifest or manifests.find()
+    is_in_run = Path("spec").absolute().is_relative_to(run_dir.resolve())
+    for folder in (INSTALLED,) if is_in_run else (Path(), INSTALLED):
+        for known in folder.glob("spec/*.toml"):
+            if known.absolute() == (folder / named).absolute():
+                return known
+    raise CannotCheck(
+        f"{run_dir}: its manifest {named} is neither Amberio's nor in ./spec outside the run. A manifest can run code: "
+        "name one that you trust with --manifest"
+    )
 
 
 def contradictions(run: RunFile, traces: Traces, operations: Sequence[Operation]) -> Iterator[str]:

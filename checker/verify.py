@@ -22,6 +22,7 @@ from checker.load import Traces
 from checker.manifest import Manifest
 from checker.replay import Replay, Replayed
 from checker.run_file import RunFile, manifest_of, read_run_file
+from checker.untrusted import require_regular_files
 from checker.verdict import Refusal, Verdict
 
 REAL_TIME: Final = (
@@ -86,6 +87,7 @@ def verify(run_dir: Path, options: Options, notify: Callable[[str], None] = lamb
     )
     stages = Stages(notify)
     try:
+        require_regular_files(run_dir)
         with _replayer(options) as (tool, jvms):
             _verify(run_dir, options, verdict, stages, tool, jvms)
     except CannotCheck as error:
@@ -147,6 +149,16 @@ def _verify(run_dir: Path, options: Options, verdict: Verdict, stages: Stages, t
         _take(verdict, replay, replayed)
         with stages.stage("explain"):
             verdict.refused.extend(_refusals(replay, replayed, verdict.notes))
+    if manifest.spec is not None and not _has_step(manifest, traces):
+        verdict.reasons.append(
+            f"no event is a step of {manifest.name}: none has an `action` or `steps` in the manifest"
+        )
+
+
+def _has_step(manifest: Manifest, traces: Traces) -> bool:
+    """To stay in the initial state is a behaviour of every spec."""
+    steps = {name for name, kind in manifest.kinds.items() if kind.transition.steps}
+    return any(traces.kind_of(index) in steps for index in range(len(traces)))
 
 
 def _judge_history(run_dir: Path, manifest: Manifest, traces: Traces, run: RunFile, verdict: Verdict) -> None:

@@ -10,8 +10,10 @@ from rich.console import Console
 from rich.table import Table
 
 from checker.coverage import ALL
+from checker.errors import CannotCheck
 from checker.report import write as write_report
-from checker.terminal import Terminal, echo_json, printable
+from checker.terminal import Terminal, echo, echo_json, printable
+from checker.untrusted import replace_file
 from checker.verdict import Verdict
 from checker.verify import Options, verify
 
@@ -60,12 +62,17 @@ def verify_command(
     options = Options(manifest, tlc_jar, jvms, timeout_s, seed_order, cluster, tuple(libraries or ()))
     with console.status("") as status:
         verdict = verify(run, options, lambda stage: status.update(f"{stage} …"))
-    _write(verdict, run, out, junit)
+    exit_code = verdict.exit_code
+    try:
+        _write(verdict, run, out, junit)
+    except (CannotCheck, OSError) as error:
+        echo(f"could not write the reports: {error}", err=True)
+        exit_code = exit_code or 2
     if as_json:
         echo_json(verdict)
     else:
         _summarize(console, verdict)
-    raise typer.Exit(verdict.exit_code)
+    raise typer.Exit(exit_code)
 
 
 def _write(verdict: Verdict, run: Path, out: Path | None, junit: Path | None) -> None:
@@ -73,7 +80,7 @@ def _write(verdict: Verdict, run: Path, out: Path | None, junit: Path | None) ->
     if out is not None:
         folder.mkdir(parents=True, exist_ok=True)
     if folder.is_dir():
-        (folder / "verdict.json").write_bytes(msgspec.json.format(msgspec.json.encode(verdict), indent=1))
+        replace_file(folder / "verdict.json", msgspec.json.format(msgspec.json.encode(verdict), indent=1))
         write_report(verdict, run, folder / "report.html")
     if junit is not None:
         junit.parent.mkdir(parents=True, exist_ok=True)

@@ -54,7 +54,7 @@ class Checked:
     seconds: float
 
 
-async def verify(places: RunPlaces) -> Checked:
+async def verify(places: RunPlaces, *options: str) -> Checked:
     """Run the checker on a run. Raises HarnessError if it leaves no verdict at all, not even 'unchecked'."""
     start_s = time.monotonic()
     file = places.verdict
@@ -67,6 +67,7 @@ async def verify(places: RunPlaces) -> Checked:
         str(places.root),
         "--timeout",
         str(TLC_S),
+        *options,
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,

@@ -8,13 +8,14 @@ import msgspec
 import typer
 
 from checker.consistency.catalog import find_model, model_names
-from checker.consistency.history import read_history
+from checker.consistency.history import History, read_history
 from checker.consistency.judging import judge
 from checker.consistency.models import BUILT_IN
 from checker.consistency.reports import REPORT_FILE, VERDICT_FILE, as_text, write_reports
 from checker.consistency.verdict import Verdict
 from checker.errors import CannotCheck
 from checker.terminal import Terminal, echo, echo_json
+from checker.untrusted import require_regular_files
 
 
 def history_command(
@@ -47,10 +48,12 @@ def history_command(
     Example: checker history runs/etcd --model cas-register --deadline 30
     """
     end = time.monotonic() + deadline_s
-    folder = out or (run / "rejudged" if run.is_dir() else None)
     try:
+        require_regular_files(run)
+        folder = out or _report_folder(run)
         with Terminal(stderr=True, markup=False).status("reading the history …"):
             history = read_history(run, deadline_s)
+        _require_whole(run, history)
         model = find_model(model_name or _last_model(run))
         if not as_json:
             echo(f"judging {len(history.operations):,} operations, for {deadline_s:g} s at most …", err=True)
@@ -69,12 +72,32 @@ def history_command(
     raise typer.Exit(verdict.exit_code)
 
 
+def _report_folder(run: Path) -> Path | None:
+    folder = run / "rejudged"
+    if folder.is_symlink():
+        raise CannotCheck(f"{folder}: is a link, so reports would be written elsewhere; name a folder with --out")
+    return folder if run.is_dir() else None
+
+
+def _last_verdict(run: Path) -> Verdict:
+    try:
+        return msgspec.json.decode((run / VERDICT_FILE).read_bytes(), type=Verdict)
+    except (OSError, msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        return Verdict(status="undecided", model="")
+
+
+def _require_whole(run: Path, history: History) -> None:
+    counted = sum(_last_verdict(run).outcomes.values())
+    if counted > len(history.operations):
+        raise CannotCheck(
+            f"{run / VERDICT_FILE} counts {counted:,} operations, but the history has {len(history.operations):,}; "
+            "to judge what is left, name the history's file"
+        )
+
+
 def _last_model(run: Path) -> str:
     """Never a Python file: a run may come from someone else, and must not choose code to execute."""
-    try:
-        name = msgspec.json.decode((run / VERDICT_FILE).read_bytes(), type=Verdict).model
-    except (OSError, msgspec.DecodeError):
-        name = ""
+    name = _last_verdict(run).model
     if name not in model_names():
         raise CannotCheck(f"choose a --model for {run}: a Python file, or one of {', '.join(model_names())}")
     return name

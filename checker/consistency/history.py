@@ -13,6 +13,7 @@ from typing import Any, Final, Literal
 import msgspec
 
 from checker.errors import CannotCheck
+from checker.untrusted import is_truncated
 
 HISTORY_FILE: Final = "history.ndjson"
 VALUE_CHARACTERS_MAX: Final = 160
@@ -142,7 +143,7 @@ def _decode(line: bytes) -> Operation | Fault | None:
                 raise
             return msgspec.json.decode(line, type=Fault)
     except msgspec.DecodeError as error:
-        is_cut_short = not line.endswith(b"\n") and not isinstance(error, msgspec.ValidationError)
+        is_cut_short = not line.endswith(b"\n") and is_truncated(line, error)
         if is_cut_short or line.isspace():
             return None
         raise

@@ -74,7 +74,7 @@ def _steps(model: Model, operations: Sequence[Operation]) -> Iterator[_Progress]
             for anomaly in model.check(own):
                 counts[anomaly.name] += 1
                 yield _tidy(anomaly, key) if counts[anomaly.name] <= EXAMPLES_MAX else _Repeated(anomaly.name, key)
-            yield _Finished(key, sum(map(model.is_evidence, [each for each in own if each.outcome == "ok"])))
+            yield _Finished(key, model.observations([each for each in own if each.outcome == "ok"]))
         except CannotCheck as error:
             yield _GivenUp(f"{place}{error}")
         except (Exception, SystemExit) as error:  # the model may be a user's

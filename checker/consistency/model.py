@@ -43,3 +43,7 @@ class Model(ABC):
     def is_evidence(self, operation: Operation) -> bool:
         """Whether an "ok" operation saw the effect of another. A history without any such is never accepted."""
         return operation.result not in (None, [], {})
+
+    def observations(self, operations: Sequence[Operation]) -> int:
+        """How many of a key's "ok" operations are evidence."""
+        return sum(map(self.is_evidence, operations))

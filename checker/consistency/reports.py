@@ -14,6 +14,7 @@ from checker.consistency import timeline
 from checker.consistency.history import Fault, History
 from checker.consistency.verdict import Anomaly, Verdict
 from checker.terminal import printable
+from checker.untrusted import replace_file
 
 VERDICT_FILE: Final = "verdict.json"
 REPORT_FILE: Final = "report.html"
@@ -23,11 +24,9 @@ JUNIT_FILE: Final = "junit.xml"
 def write_reports(verdict: Verdict, history: History, folder: Path) -> None:
     """Write verdict.json, junit.xml and report.html into a folder, which is created if need be. Raises OSError."""
     folder.mkdir(parents=True, exist_ok=True)
-    (folder / VERDICT_FILE).write_bytes(msgspec.json.format(msgspec.json.encode(verdict), indent=1))
-    (folder / JUNIT_FILE).write_bytes(as_junit(verdict))
-    (folder / REPORT_FILE).write_text(
-        as_html(verdict, history, "/".join(folder.resolve().parts[-2:])), encoding="utf-8"
-    )
+    replace_file(folder / VERDICT_FILE, msgspec.json.format(msgspec.json.encode(verdict), indent=1))
+    replace_file(folder / JUNIT_FILE, as_junit(verdict))
+    replace_file(folder / REPORT_FILE, as_html(verdict, history, "/".join(folder.resolve().parts[-2:])).encode())
 
 
 def as_text(verdict: Verdict, faults: Sequence[Fault] = ()) -> str:

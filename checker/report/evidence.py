@@ -157,7 +157,7 @@ def gather(directory: Path) -> Evidence:
 def _read(path: Path) -> Run | None:
     try:
         return msgspec.json.decode(path.read_bytes(), type=Run)
-    except (OSError, msgspec.DecodeError):
+    except (OSError, msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         return None
 
 
@@ -170,5 +170,5 @@ def _lines(path: Path, kind: type[_Line]) -> Iterator[_Line]:
     for line in lines:
         try:
             yield decode(line)
-        except msgspec.DecodeError:
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             continue

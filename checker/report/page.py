@@ -12,6 +12,7 @@ from checker.coverage import ALL
 from checker.report import closeup, timeline
 from checker.report.evidence import Evidence, TraceEvent, gather
 from checker.report.picture import Picture
+from checker.untrusted import replace_file, require_regular_files
 from checker.verdict import HistoryFault, Refusal, Verdict
 
 SHOWN_MAX: Final = 20  # refusals, and faults of the history, that the page describes in full
@@ -62,8 +63,12 @@ class Stage:
 
 
 def write(verdict: Verdict, run_dir: Path, out_file: Path) -> None:
-    """Write the report of a verdict on the run in `run_dir`, with whatever can be read there."""
-    out_file.write_text(render(verdict, run_dir), encoding="utf-8")
+    """Write the report of a verdict on the run in `run_dir`, with whatever can be read there.
+
+    Raises CannotCheck if the run is not safe to read, and OSError.
+    """
+    require_regular_files(run_dir)
+    replace_file(out_file, render(verdict, run_dir).encode())
 
 
 def render(verdict: Verdict, run_dir: Path) -> str:

@@ -1,5 +1,6 @@
 """A run names the manifest that judges it; the checker has none of its own."""
 
+import json
 from pathlib import Path
 
 import pytest
@@ -15,11 +16,37 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / "run"
 
 
-def test_a_manifest_in_the_run_is_preferred_to_one_in_the_working_directory(run: Path) -> None:
-    (run / "run.json").write_text('{"manifest": "lock.toml"}')
-    for folder in (Path(), run):
-        (folder / "lock.toml").touch()
-        assert manifest_of(run) == folder / "lock.toml"
+@pytest.mark.parametrize(
+    "named", ["lock.toml", "run/lock.toml", "../beside.toml", "spec/../beside.toml", "{}/lock.toml"]
+)
+def test_a_run_cannot_bring_its_own_manifest(run: Path, named: str) -> None:
+    Path("spec").mkdir()
+    Path("beside.toml").touch()
+    (run / "lock.toml").touch()
+    (run / "run.json").write_text(json.dumps({"manifest": named.format(run)}))
+    with pytest.raises(CannotCheck, match="--manifest"):
+        manifest_of(run)
+
+
+def test_a_run_cannot_replace_a_manifest_even_as_the_working_directory(
+    run: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (run / "spec").mkdir()
+    (run / "spec/own.toml").touch()
+    monkeypatch.chdir(run)
+    with pytest.raises(CannotCheck, match="--manifest"):
+        manifest_of(Path())
+    (run / "spec/register.toml").touch()
+    (run / "run.json").write_text('{"manifest": "spec/register.toml"}')
+    assert manifest_of(Path()).read_text()
+
+
+def test_a_run_chooses_among_the_manifests_of_the_project(run: Path) -> None:
+    Path("spec").mkdir()
+    for path in (Path("spec/lock.toml"), Path("spec/queue.toml").absolute()):
+        path.touch()
+        (run / "run.json").write_text(json.dumps({"manifest": str(path)}))
+        assert manifest_of(run).samefile(path)
 
 
 def test_a_shipped_manifest_is_used_only_if_the_run_names_it(run: Path) -> None:
@@ -33,5 +60,5 @@ def test_a_missing_manifest_is_not_replaced_by_another(run: Path) -> None:
     Path("spec").mkdir()
     Path("spec/other.toml").touch()
     (run / "run.json").write_text('{"manifest": "lock.toml"}')
-    with pytest.raises(CannotCheck, match=r"lock\.toml does not exist"):
+    with pytest.raises(CannotCheck, match=r"lock\.toml"):
         manifest_of(run)

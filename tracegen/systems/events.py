@@ -24,9 +24,10 @@ async def judge_events(system: System, places: RunPlaces) -> Checked:
     view.traces.symlink_to(Path("..") / places.traces.name)
     for file in places.traces.iterdir():  # a manifest with `[log]` looks for its files here
         (view.root / file.name).symlink_to(file.relative_to(places.root))
-    described = {"id": places.root.name, "manifest": str(system.folder / system.manifest), "traces_only": True}
+    manifest = str(system.folder / system.manifest)
+    described = {"id": places.root.name, "manifest": manifest, "traces_only": True}
     view.run.write_bytes(msgspec.json.encode(described))
-    return await verify(view)
+    return await verify(view, "--manifest", manifest)
 
 
 def extract_events(system: System, node: Node) -> None:

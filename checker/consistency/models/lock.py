@@ -24,8 +24,8 @@ class Lease(Model):
         "write": Signature(int, bool),
     }
 
-    def is_evidence(self, operation: Operation) -> bool:
-        return operation.function == "acquire" and operation.result is not None
+    def observations(self, operations: Sequence[Operation]) -> int:
+        return len(_grants(operations)[1:])  # the first grant is right whatever its token
 
     def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
         grants = _grants(operations)

@@ -7,7 +7,7 @@ import msgspec
 
 from checker.consistency.history import Operation
 from checker.consistency.model import Model, Signature
-from checker.consistency.s3.calls import LISTS, PUTS, READS, Action, Call, as_call, grouped
+from checker.consistency.s3.calls import LISTS, PIECE_BYTES_MAX, PUTS, READS, Action, Call, as_call, grouped
 from checker.consistency.s3.contents import check_contents
 from checker.consistency.s3.findings import Findings
 from checker.consistency.s3.freshness import check_freshness, condition_promise
@@ -86,14 +86,17 @@ class S3Bucket(Model):
             raise CannotCheck("; ".join(findings.undecided.values()))
 
     def is_evidence(self, operation: Operation) -> bool:
-        return operation.function in READS | LISTS
+        return operation.function in READS or (operation.function in LISTS and bool(as_call(operation).reply.entries))
 
 
 def _checked_call(operation: Operation) -> Call:
     try:
-        return as_call(operation)
+        call = as_call(operation)
     except msgspec.ValidationError as error:
         raise CannotCheck(f"operation {operation.id}: {error}; see checker/consistency/s3/calls.py") from None
+    if sum(piece.size_bytes for piece in call.request.body) > PIECE_BYTES_MAX:
+        raise CannotCheck(f"operation {operation.id}: its body has more than {PIECE_BYTES_MAX:,} bytes")
+    return call
 
 
 def _require_separate_folders(calls: Sequence[Call]) -> None:
