@@ -13,6 +13,7 @@ from tracegen.checking import ACCEPTED, UNCHECKED, verify
 from tracegen.errors import HarnessError
 from tracegen.places import RunPlaces
 from tracegen.progress import Progress
+from tracegen.shrink.recorded import Trusted, require_trusted
 from tracegen.shrink.shrinking import BUDGET_S, Shrunk, shrink, write
 
 AGAIN: Final = "shrunk"
@@ -25,6 +26,7 @@ def shrink_command(
     ] = None,
     seconds: Annotated[float, typer.Option(min=1, max=3600, help="How long to look for something smaller.")] = BUDGET_S,
     check: Annotated[bool, typer.Option(help="Run what is left once more, and have TLC judge it.")] = True,
+    trusted: Trusted = None,
 ) -> None:
     """Make a failing run small: fewer operations, faults, nodes and keys, until what is left reads like a story.
 
@@ -37,6 +39,7 @@ def shrink_command(
     """
     try:
         places = RunPlaces(run)
+        require_trusted(places, trusted or ())
         with Progress("shrinking") as progress:
             shrunk = shrink(places, seconds, progress.notify)
         file = out or places.shrunk

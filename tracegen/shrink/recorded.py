@@ -4,15 +4,18 @@ It is read from the run directory, so runs of any backend can be repeated. The f
 its own. The liveness writes that follow them are kept, as ordinary operations.
 """
 
+import shlex
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Final
+from typing import Annotated, Final, TypeVar
 
 import msgspec
+import typer
 
 from tracegen import scenario as scenarios
 from tracegen.errors import HarnessError
 from tracegen.history import Operation
+from tracegen.mutants import catalogue
 from tracegen.nemesis.inject import Injection
 from tracegen.operations import CONDITION_OF, RETRIES_MAX, Listed
 from tracegen.places import RunPlaces
@@ -24,12 +27,33 @@ from tracegen.systems.amberio.workload.existing import BEFORE
 from tracegen.systems.amberio.workload.first import FIRST
 
 LAST_LOOK: Final = "final-"
+T = TypeVar("T")
+Trusted = Annotated[
+    list[str] | None, typer.Option("--mutant", help="Allow this file among the run's mutants; it is code (repeatable).")
+]
+
+
+class _Mutants(msgspec.Struct):
+    mutants: tuple[str, ...] = ()
+
+
+def require_trusted(places: RunPlaces, files: Sequence[str]) -> None:
+    """Raise HarnessError unless each mutant of the run is built in, or one of these: the run may be a stranger's."""
+    for name in _read(places, _Mutants).mutants:
+        if name not in files and name not in catalogue.names():
+            raise HarnessError(
+                f"{places.run} names a mutant's file, which is code; if you trust it, add --mutant {shlex.quote(name)}"
+            )
 
 
 def report_of(places: RunPlaces) -> RunReport:
     """The run's report. Raises HarnessError if this is not a run directory."""
+    return _read(places, RunReport)
+
+
+def _read(places: RunPlaces, kind: type[T]) -> T:
     try:
-        return msgspec.json.decode(places.run.read_bytes(), type=RunReport)
+        return msgspec.json.decode(places.run.read_bytes(), type=kind)
     except (OSError, msgspec.MsgspecError) as error:
         raise HarnessError(f"{places.root} is not the directory of a run: {error}") from error
 

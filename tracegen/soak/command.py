@@ -18,6 +18,7 @@ from tracegen.errors import HarnessError
 from tracegen.mutants.option import Broken
 from tracegen.places import RunPlaces
 from tracegen.progress import Progress
+from tracegen.shrink.recorded import Trusted, require_trusted
 from tracegen.soak.again import Judged, judge_again, run_again, runs_below
 from tracegen.soak.soaking import Soaked, soak
 
@@ -63,6 +64,7 @@ def soak_command(
 
 def replay_command(
     run: Annotated[Path, typer.Argument(help="The directory of a run.")],
+    trusted: Trusted = None,
 ) -> None:
     """Repeat a run with the same scenario, seed, faults and backend, and compare the verdicts.
 
@@ -74,6 +76,7 @@ def replay_command(
     """
     try:
         (places,) = runs_below([run])
+        require_trusted(places, trusted or ())
         with Progress("replay") as progress:
             judged, again = asyncio.run(run_again(places, progress.notify))
     except ValueError:
