@@ -33,7 +33,8 @@ async def call(function: Callable[..., T], *arguments: object, timeout_s: float 
 
     threading.Thread(target=work, daemon=True).start()
     try:
-        return await asyncio.wait_for(asyncio.wrap_future(result), timeout_s)
+        async with asyncio.timeout(timeout_s):  # in Python 3.11, wait_for can swallow a cancellation
+            return await asyncio.wrap_future(result)
     except TimeoutError:
         raise HarnessError(f"{name} has not returned after {timeout_s} s; give its requests a time-out") from None
 

@@ -13,6 +13,7 @@ from checker.terminal import echo, echo_json
 from tracegen.errors import HarnessError
 from tracegen.places import RunPlaces, new_run
 from tracegen.progress import Progress
+from tracegen.redaction import redacted
 from tracegen.systems.faults import KINDS
 from tracegen.systems.loading import load
 from tracegen.systems.run import Settings, SystemVerdict, on_timeline, run_system
@@ -62,12 +63,14 @@ def system_command(
         workload=workload, model=model, faults=kinds, seconds=seconds, fault_s=fault_seconds,
         clients=clients, rate_per_s=rate, seed=seed, deadline_s=deadline, keep=keep,
     )  # fmt: skip
+    given: dict[str, str] = {}
     try:
-        loaded = load(system, parse_options(options or []))
+        given = parse_options(options or [])
+        loaded = load(system, given)
         with Progress(loaded.name) as progress:
             verdict = run_system(loaded, settings, new_run(runs, f"{loaded.name}-{seed}"), progress.notify)
     except (HarnessError, OSError) as error:
-        _fail(str(error))
+        _fail(redacted(str(error), given))
     if as_json:
         echo_json(verdict)
     else:

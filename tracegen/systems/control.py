@@ -25,6 +25,8 @@ class Control:
         """How long a built-in fault would last."""
         self.hit: set[str] = set()
         """The nodes that the fault has touched, for the report."""
+        self.is_interrupted = False
+        """Whether the run is ending early. Then `until` gives up, so undo the fault in a `finally` block."""
         self._cluster = cluster
         self._writes = writes
         self._loop = asyncio.get_running_loop()
@@ -74,7 +76,7 @@ class Control:
         """Poll until `look` returns something true, and return that. Raises NoEffect after `System.ready_s`."""
         ready_s = self._cluster.system.ready_s
         end_s, reason = time.monotonic() + ready_s, ""
-        while time.monotonic() < end_s:
+        while time.monotonic() < end_s and not self.is_interrupted:
             try:
                 if found := look():
                     return found

@@ -26,6 +26,7 @@ from tracegen.errors import HarnessError
 from tracegen.nemesis.face import Scene, Seen
 from tracegen.nemesis.inject import NEMESES, carry_out
 from tracegen.nemesis.restart import Restart
+from tracegen.redaction import redacted
 from tracegen.scenario import FaultSpec
 from tracegen.schedule import links, targets
 from tracegen.systems.calling import call
@@ -155,7 +156,8 @@ class Injector:
         await self.cluster.repair()
         start_s = time.monotonic() - self.origin_s
         nodes, seen, problem = await (self._own(own, draw) if own else self._built_in(kind, draw))
-        self.injected.append(Injected(kind, nodes, start_s, time.monotonic() - self.origin_s, seen.bit, seen.text))
+        evidence = redacted(seen.text, self.cluster.system.options)
+        self.injected.append(Injected(kind, nodes, start_s, time.monotonic() - self.origin_s, seen.bit, evidence))
         if problem is not None:
             raise HarnessError(f"after {kind}, {problem}")
         await self.cluster.repair()
@@ -187,11 +189,19 @@ class Injector:
         self, fault: Callable[[Control], str], draw: random.Random
     ) -> tuple[tuple[str, ...], Seen, str | None]:
         control = Control(self.cluster, draw, self.fault_s, self.writes)
+        injection = asyncio.create_task(call(fault, control))
         try:
-            evidence = await call(fault, control)
+            evidence = await asyncio.shield(injection)
             seen = Seen(bool(evidence), str(evidence or "it returned no evidence"))
         except HarnessError as error:
             seen = Seen(False, str(error))
+        except asyncio.CancelledError:
+            # Only the fault can undo what it has done to a system that runs elsewhere.
+            self.notify("waiting for the fault's repair; interrupt again to skip it")
+            control.is_interrupted = True
+            with suppress(HarnessError):
+                await injection
+            raise
         return tuple(sorted(control.hit)), seen, None
 
     async def _built_in(self, name: str, draw: random.Random) -> tuple[tuple[str, ...], Seen, str | None]:

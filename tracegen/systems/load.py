@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from checker.consistency import Operation
 from tracegen.errors import HarnessError
+from tracegen.redaction import redacted
 from tracegen.systems.calling import call, describe
 from tracegen.systems.cluster import SystemCluster
 from tracegen.systems.failures import frequent_failures
@@ -66,7 +67,8 @@ class Load:
         finally:
             self._is_over = True
             with suppress(TimeoutError):  # the operation of a client that hangs stays unknown
-                await asyncio.wait_for(asyncio.gather(*self._clients, return_exceptions=True), STOP_S)
+                async with asyncio.timeout(STOP_S):
+                    await asyncio.gather(*self._clients, return_exceptions=True)
         self.writes()
         await self.cluster.repair()
         for number in range(len(self.cluster.nodes)):
@@ -134,7 +136,8 @@ class _Session:
         )  # fmt: skip
         load.operations[pending.id] = pending
         ended = self._attempt(pending, Call(function, key, argument))
-        ended = load.operations[pending.id] = replace(ended, return_us=self._now_us())
+        error = ended.error and redacted(ended.error, load.cluster.system.options)[:ERROR_CHARACTERS]
+        ended = load.operations[pending.id] = replace(ended, return_us=self._now_us(), error=error)
         if ended.outcome == "unknown":
             self.disconnect()  # a late answer must not be taken for that of the next operation
         if ended.outcome != "ok":
@@ -166,12 +169,10 @@ class _Session:
         except (HarnessError, NotImplementedError, NameError, ImportError):
             raise  # mistakes in the plug-in, which no fault explains
         except Refused as error:
-            return replace(pending, outcome="refused", error=str(error)[:ERROR_CHARACTERS])
+            return replace(pending, outcome="refused", error=str(error))
         except Exception as error:
             was_sent = self._client is not None
-            return replace(
-                pending, outcome="unknown" if was_sent else "refused", error=describe(error)[:ERROR_CHARACTERS]
-            )
+            return replace(pending, outcome="unknown" if was_sent else "refused", error=describe(error))
 
     def _now_us(self) -> int:
         return int((time.monotonic() - self._load.origin_s) * 1e6)

@@ -59,7 +59,8 @@ class ProcessTree:
             asked = [pid for pid in self._members() if self._known[pid].session == self._root.pid]
             with suppress(ProcessLookupError, TimeoutError):
                 os.killpg(self._root.pid, number)
-                await asyncio.wait_for(_until_gone(asked), GRACE_S)
+                async with asyncio.timeout(GRACE_S):
+                    await _until_gone(asked)
         self._signal(signal.SIGSTOP)  # so that no process forks, or reacts to the death of another
         killed = self._signal(signal.SIGKILL)
         try:

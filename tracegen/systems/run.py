@@ -11,8 +11,10 @@ from msgspec.structs import asdict, replace
 from checker.consistency import Anomaly, Fault, History, Model, Verdict, find_model, judge, write_history, write_reports
 from checker.errors import CannotCheck
 from tracegen.errors import HarnessError
+from tracegen.interruption import run_interruptibly
 from tracegen.places import RunPlaces
 from tracegen.progress import Notify
+from tracegen.redaction import redacted
 from tracegen.systems.cluster import running
 from tracegen.systems.events import judge_events
 from tracegen.systems.failures import Failures, frequent_failures
@@ -72,23 +74,23 @@ def run_system(system: System, settings: Settings, places: RunPlaces, notify: No
     """Run and judge a system, and write the reports. Raises HarnessError if it cannot be started as asked."""
     workload = chosen_workload(system, settings.workload)
     model = _model(system, workload, settings.model)
-    recorded = asyncio.run(_record(system, workload, settings, places, notify))
+    recorded = run_interruptibly(_record(system, workload, settings, places, notify))
     notify(f"judging {len(recorded.history.operations):,} operations")
     verdict = SystemVerdict(
         **asdict(judge(model, recorded.history, settings.deadline_s)),
         system=system.name,
-        options=dict(system.options),
+        options={name: redacted(str(value), system.options) for name, value in system.options.items()},
         workload=workload.name,
         seed=settings.seed,
         run=str(places.root),
         faults=recorded.faults,
-        crashes=recorded.crashes,
+        crashes=[redacted(crash, system.options) for crash in recorded.crashes],
         failures=frequent_failures(recorded.history.operations),
     )
     if system.manifest is not None:
         notify("judging the traces")
         verdict = _with_traces(verdict, system, places)
-    reasons = recorded.problems + verdict.reasons
+    reasons = [redacted(reason, system.options) for reason in recorded.problems + verdict.reasons]
     verdict = replace(
         verdict, reasons=reasons, status="refused" if verdict.anomalies else "undecided" if reasons else "accepted"
     )
@@ -145,7 +147,7 @@ async def _record(
 
 def _with_traces(verdict: SystemVerdict, system: System, places: RunPlaces) -> SystemVerdict:
     try:
-        checked = asyncio.run(judge_events(system, places))
+        checked = run_interruptibly(judge_events(system, places))
     except HarnessError as error:
         return replace(verdict, traces="unchecked", reasons=[*verdict.reasons, str(error)])
     verdict = replace(verdict, traces=checked.verdict.status, events=checked.verdict.events)

@@ -18,6 +18,7 @@ from tracegen.errors import HarnessError
 from tracegen.systems.plugin import Address, Refused
 
 SHOWN_CHARACTERS: Final = 200
+ANSWER_BYTES_MAX: Final = 16 * 1024 * 1024
 Variables = Mapping[str, object]
 
 _JINJA: Final = jinja2.Environment(undefined=jinja2.StrictUndefined, keep_trailing_newline=True)
@@ -84,8 +85,8 @@ class Request(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             except OSError as error:
                 raise Refused(f"no connection: {error}") from None
             connection.request(method, url._replace(scheme="", netloc="").geturl(), body or None, headers)
-            answer = connection.getresponse()
-            text = answer.read().decode(errors="replace").strip()
+            with connection.getresponse() as answer:
+                text = _body(answer).decode(errors="replace").strip()
         received = {name.lower(): value for name, value in answer.getheaders()}
         return {"status": answer.status, "text": text, "headers": received, "stderr": ""}
 
@@ -104,6 +105,15 @@ def render(source: str, variables: Variables) -> str:
         return _template(source).render(variables)
     except jinja2.TemplateError as error:
         raise HarnessError(f"the template {source!r} is wrong: {error}; it can use {', '.join(variables)}") from None
+
+
+def _body(answer: http.client.HTTPResponse) -> bytes:
+    body = answer.read(ANSWER_BYTES_MAX + 1)
+    if len(body) > ANSWER_BYTES_MAX:
+        raise UnexpectedAnswer(f"the answer is longer than {ANSWER_BYTES_MAX:,} bytes")
+    if answer.length:  # a read with a limit does not check this
+        raise http.client.IncompleteRead(body, answer.length)
+    return body
 
 
 def _evaluate(source: str, variables: Variables, answer: str) -> Any:
