@@ -103,6 +103,8 @@ class Run:
                 await self._close()
             self._notify("judging")
             await asyncio.gather(*map(asyncio.wrap_future, self._judging))
+            if not self._findings.broken and not self._findings.held["whole-bodies"]:
+                raise HarnessError(f"no read returned an object, so there is no verdict; see {self._places.history}")
         except BaseException as error:
             if self._left:
                 error.add_note(
@@ -206,8 +208,20 @@ class Run:
         try:
             if any(call.is_ok or (is_transient(call) and call.reply.code != NOT_SENT) for call in calls):
                 self._notify("cleaning up")
-                self._left = await clean(self.session)
+                await self._clean()
                 self._places.root.mkdir(parents=True, exist_ok=True)
                 write_history(History([as_operation(call) for call in calls], self.faults), self._places.history)
         finally:
             self.session.close()
+
+    async def _clean(self) -> None:
+        """Only the run's second interruption ends the clean-up."""
+        task = asyncio.current_task()
+        was_interrupted = task is not None and task.cancelling()
+        self._left = [self.session.prefix]
+        try:
+            self._left = await clean(self.session)
+        except asyncio.CancelledError:
+            if not was_interrupted:
+                self._left = await clean(self.session)
+            raise

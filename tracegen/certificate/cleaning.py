@@ -7,13 +7,13 @@ import asyncio
 import time
 from collections.abc import Iterable
 from typing import Final
+from urllib.parse import unquote
 
 from checker.consistency.s3.calls import NO_REPLY, PUTS, WRITES, Action, Call, Entry, Request
 from tracegen.certificate.session import BACKOFF_S, Session, together
 
 PATIENCE_S: Final = 20.0
 """How long the clean-up goes on while no request succeeds."""
-SWEEPS_MAX: Final = 1000
 
 
 async def clean(session: Session) -> list[str]:
@@ -55,10 +55,11 @@ class _Cleaning:
     async def _delete(self, listing: Action, entries: set[Entry]) -> None:
         """Delete these entries, and then the first page of the list until it has nothing new."""
         prefix, swept = self._session.prefix, set[Entry]()
-        for _ in range(SWEEPS_MAX):
-            await self._remove_all(_removal(listing, entry) for entry in entries if entry.key.startswith(prefix))
+        requests = len(self._session.calls)
+        while len(swept) <= requests:  # a store that lists more has invented them
+            await self._remove_all(_removal(listing, entry) for entry in entries if self._is_ours(entry))
             page = await self._insist(0, Request(listing, prefix))
-            listed = {entry for entry in page.reply.entries if entry.key.startswith(prefix)} if page else set()
+            listed = {entry for entry in page.reply.entries if self._is_ours(entry)} if page else set()
             if page is None:
                 self._left.add(f"anything below {prefix}")
             entries = listed - swept
@@ -66,6 +67,11 @@ class _Cleaning:
             if not entries:
                 self._left.update(entry.key for entry in listed)
                 return
+        self._left.add(f"anything below {prefix}")
+
+    def _is_ours(self, entry: Entry) -> bool:
+        """A proxy, or a store on a file system, may resolve "..". No key of ours has it."""
+        return entry.key.startswith(self._session.prefix) and ".." not in unquote(entry.key)
 
     async def _remove_all(self, requests: Iterable[Request]) -> None:
         async def work(client: int) -> None:

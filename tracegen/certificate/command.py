@@ -1,9 +1,7 @@
 """`tracegen s3`: its options, and their validation."""
 
-import asyncio
 import re
-import signal
-from collections.abc import Awaitable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, Final, NoReturn
 from urllib.parse import urlsplit
@@ -21,11 +19,12 @@ from tracegen.certificate.certify import Settings, certify
 from tracegen.certificate.profiles import PROFILES
 from tracegen.certificate.reports import as_junit, as_text, write_reports
 from tracegen.certificate.session import Target
-from tracegen.certificate.verdict import Certificate
 from tracegen.certificate.wire import DEFAULT_REGION
 from tracegen.errors import HarnessError
+from tracegen.interruption import run_interruptibly
 from tracegen.places import new_run
 from tracegen.progress import Progress
+from tracegen.redaction import redacted
 from tracegen.systems.command import parse_options
 from tracegen.systems.loading import load
 
@@ -86,11 +85,11 @@ def s3_command(
             else:
                 places = new_run(runs, "-".join(_NAME.findall(urlsplit(target.urls[0]).netloc)))
                 run = certify(target, settings, places, progress.notify)
-            certificate = asyncio.run(_until_terminated(run))
+            certificate = run_interruptibly(run)
         write_reports(certificate, places.root)
         if junit is not None:
             junit.write_bytes(as_junit(certificate))
-    except (HarnessError, CannotCheck, OSError, BotoCoreError, ClientError, asyncio.CancelledError) as error:
+    except (HarnessError, CannotCheck, OSError, BotoCoreError, ClientError) as error:
         _fail(error)
     if as_json:
         echo_json(certificate)
@@ -100,17 +99,9 @@ def s3_command(
 
 
 def _fail(error: BaseException) -> NoReturn:
-    for line in (str(error) or "interrupted, so there is no verdict", *getattr(error, "__notes__", ())):
-        echo(f"tracegen: {line}", err=True)
+    for line in (str(error), *getattr(error, "__notes__", ())):
+        echo(f"tracegen: {redacted(line, {})}", err=True)
     raise typer.Exit(2) from None
-
-
-async def _until_terminated(run: Awaitable[Certificate]) -> Certificate:
-    """The first signal ends the run, which then cleans up. A second one ends the clean-up."""
-    task = asyncio.ensure_future(run)
-    for number in (signal.SIGINT, signal.SIGTERM):
-        asyncio.get_running_loop().add_signal_handler(number, task.cancel)
-    return await task
 
 
 def _target(urls: Sequence[str], bucket: str | None, region: str, keys: str | None) -> Target:

@@ -19,7 +19,7 @@ from tracegen.errors import Lost, NotSent
 CONNECT_S: Final = 5.0
 PAUSE_S: Final = 0.2
 """How long a slow body pauses after its first half."""
-RESPONSE_BYTES_MAX: Final = 64 * 1024 * 1024
+RESPONSE_BYTES_MAX: Final = 16 * 1024 * 1024
 
 
 class HttpRequest(NamedTuple):

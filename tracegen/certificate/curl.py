@@ -73,7 +73,7 @@ def describe_reply(call: Call) -> str:
         call.is_ok and call.request.action.startswith("List") and str(names),
         reply.is_truncated and "truncated",
     )
-    return ", ".join(detail for detail in details if detail).replace("\n", " ")
+    return ", ".join(detail for detail in details if detail)
 
 
 def _short(call: Call, key: str) -> str:

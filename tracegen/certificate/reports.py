@@ -58,7 +58,7 @@ def _html(certificate: Certificate) -> str:
 def _script(finding: Finding) -> Iterator[str]:
     for each in finding.witness:
         interval = f"{each.invoke_us / 1e6:.4f} to {each.return_us / 1e6:.4f} s"
-        yield f"# {each.client}, {interval}: {each.request} -> {each.reply}".replace("\n", " ")
+        yield f"# {each.client}, {interval}: {each.request} -> {each.reply}"
         yield each.curl
 
 

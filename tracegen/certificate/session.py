@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar
 from urllib.parse import urlsplit
 
+import msgspec
 from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
@@ -26,6 +27,9 @@ OUTAGE_S: Final = 60.0
 BACKOFF_S: Final = 0.05
 PAGES_MAX: Final = 200
 SMALL_BYTES: Final = 100
+REPLY_BYTES: Final = 4096
+SPARE_REPLY_BYTES: Final = 16 * 1024 * 1024
+"""Recorded replies may take REPLY_BYTES on average, and this much more. One that does not fit counts as lost."""
 
 Result = TypeVar("Result")
 
@@ -56,6 +60,7 @@ class Session:
         self.servers: set[str] = set()
         """The values of the Server header."""
         self.connection_error = ""
+        self._room_bytes = SPARE_REPLY_BYTES
         self._labels = itertools.count(1)
         self._folders = itertools.count(1)
         self._idle: dict[str, list[Connection]] = defaultdict(list)
@@ -150,9 +155,17 @@ class Session:
         except Lost as error:
             return Reply(NO_REPLY, str(error))
         idle.append(connection)
-        if "server" in response.headers:
-            self.servers.add(response.headers["server"])
-        return wire.decode(request, response)
+        return self._admit(wire.decode(request, response), response.headers.get("server", ""))
+
+    def _admit(self, reply: Reply, server: str) -> Reply:
+        self._room_bytes += REPLY_BYTES
+        size_bytes = len(msgspec.json.encode(reply)) + len(server)
+        if size_bytes > self._room_bytes:
+            return Reply(NO_REPLY, "OversizedResponse")
+        self._room_bytes -= size_bytes
+        if server:
+            self.servers.add(server)
+        return reply
 
 
 class _Signer(S3SigV4Auth):  # type: ignore[misc]

@@ -10,6 +10,7 @@ from checker.consistency.s3.calls import Call
 from checker.consistency.s3.findings import Findings, PromiseVerdict
 from checker.consistency.s3.promises import PROMISES
 from checker.consistency.s3.replay import Replayed
+from checker.terminal import printable
 from tracegen.certificate.curl import curl_line, describe_reply, describe_request
 from tracegen.certificate.profiles import DURABILITY, PROFILES
 from tracegen.certificate.session import Target
@@ -119,7 +120,7 @@ def findings_of(findings: Findings, replayed: Mapping[str, Replayed], target: Ta
             theorem=promise.theorem,
             observations=findings.held[name] + findings.broken[name],
             violations=findings.broken[name],
-            reason=reason,
+            reason=printable(reason),
             witness=tuple(_evidence(call, target) for call in calls),
             refused_by_tlc=bool(calls) and replayed.get(calls[0].folder) == "refused",
         )
@@ -128,7 +129,9 @@ def findings_of(findings: Findings, replayed: Mapping[str, Replayed], target: Ta
 
 def _evidence(call: Call, target: Target) -> Evidence:
     texts = describe_request(call), describe_reply(call), curl_line(call, target)
-    return Evidence(call.id, call.client, call.invoke_us, call.return_us, *texts)
+    # These are pasted into shells, where a line break or a control character from the store could start a command.
+    lines = (printable(text).replace("\n", " ") for text in texts)
+    return Evidence(call.id, call.client, call.invoke_us, call.return_us, *lines)
 
 
 def profiles_of(promises: Mapping[str, Finding]) -> dict[str, Fit]:

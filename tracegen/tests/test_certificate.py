@@ -1,5 +1,6 @@
 """The certifier is certified: a correct store is never accused, and each broken promise is found and named."""
 
+import itertools
 import os
 import random
 import re
@@ -182,9 +183,12 @@ def test_an_outage_is_no_verdict(outage_s: int, why: str, monkeypatch: pytest.Mo
     assert why in result.stderr and "could not be cleaned up" in result.stderr
 
 
-def test_an_interrupted_run_cleans_up() -> None:
-    def interrupt(number: int, _: Message) -> str | None:
-        if number != 50:
+@pytest.mark.parametrize("method", ["PUT", "DELETE"], ids=["during the load", "during the clean-up"])
+def test_an_interrupted_run_cleans_up(method: str) -> None:
+    matches = itertools.count()
+
+    def interrupt(_: int, message: Message) -> str | None:
+        if message.method != method or "/lists-" not in message.key or next(matches):
             return None
         os.kill(os.getpid(), signal.SIGTERM)
         return "hang"
@@ -203,6 +207,51 @@ def test_a_given_bucket_keeps_its_objects_and_its_settings_even_if_lists_ignore_
     assert [key for key, versions in server.bucket.versions.items() if versions] == ["precious"]
     assert not server.bucket.is_versioned
     assert certificate.promises["version-order"].verdict == "not observable"
+
+
+def test_the_clean_up_follows_no_listed_key_out_of_its_prefix_and_no_endless_list() -> None:
+    keys = []
+
+    def invent(number: int, message: Message) -> Response | None:
+        keys.append(message.key)
+        prefix = message.query.get("prefix", "")
+        if prefix.count("/") != 1 or "list-type" not in message.query or number > 3000:
+            return None
+        names = ("../precious", *(f"{number}-{each}" for each in range(100)))
+        entries = "".join(f"<Contents><Key>{prefix}{name}</Key></Contents>" for name in names)
+        return Response(200, f"<ListBucketResult>{entries}</ListBucketResult>".encode())
+
+    with serving() as server:
+        server.trouble = invent
+        result = run("--endpoint", server.url, "--bucket", "b")
+    assert not any("precious" in key for key in keys)
+    assert server.requests < 3000 and "could not delete" in result.stdout
+
+
+def test_a_store_that_cannot_be_read_does_not_pass() -> None:
+    with serving() as server:
+        server.trouble = lambda _, message: error(501, "NotImplemented") if message.method in ("GET", "HEAD") else None
+        result = run("--endpoint", server.url, "--bucket", "b")
+    assert result.exit_code == 2 and "no read returned an object" in result.stderr
+
+
+def test_a_store_cannot_put_markup_or_shell_lines_into_the_report() -> None:
+    with serving() as server:
+        hostile = Response(412, b"<Error><Code>&lt;script>&#13;reboot&#10;reboot</Code></Error>")
+        server.trouble = lambda _, message: hostile if "if-match" in message.headers else None
+        page = Path(certify(server).run, "certificate.html").read_text()  # like a browser, it reads CR as a newline
+    assert "reboot" in page and "\nreboot" not in page and "<script>" not in page
+
+
+def test_a_store_cannot_fill_the_memory_with_its_replies(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(session, "SPARE_REPLY_BYTES", 0)
+    with serving() as server:
+        server.trouble = lambda _, message: (
+            error(500, "x" * 200_000) if message.method == "GET" and message.key else None
+        )
+        run("--endpoint", server.url)
+    (history,) = Path().rglob("history.ndjson")
+    assert history.stat().st_size < 5_000_000
 
 
 def test_conditions_that_are_not_offered_fail_only_the_applications_that_need_them() -> None:
@@ -237,6 +286,7 @@ def test_the_reports_and_the_kept_history_show_the_flaw_and_the_curl_lines_repea
         ("", "give either --endpoint"),
         ("--endpoint localhost:9000", "use http://HOST:PORT"),
         ("--endpoint http://host:port", "use http://HOST:PORT"),
+        ("--endpoint http://me:secret@host", "'http://me:***@host'"),
         ("--endpoint http://host/bucket", "--bucket for the bucket"),
         ("--endpoint http://127.0.0.1:9", "cannot connect to http://127.0.0.1:9"),
         ("--endpoint http://host --bucket a/b", "--bucket is 'a/b'"),
