@@ -8,9 +8,10 @@ from impl.protocol.tests.refuting import is_refuted
 from tracegen.mutants import catalogue
 from tracegen.mutants.process import call_with
 
-ACCEPTOR: Final = ("impl.protocol.tests.test_acceptor_machine", "AcceptorMachine", 1000, 40)
-PROPOSER: Final = ("impl.protocol.tests.test_proposer_machine", "ProposerMachine", 3000, 50)
-STORAGE: Final = ("impl.storage.tests.test_storage_machine", "StorageMachine", 300, 40)
+ACCEPTOR: Final = ("impl.protocol.tests.test_acceptor_machine", "AcceptorMachine", 3000, 40)
+PROPOSER: Final = ("impl.protocol.tests.test_proposer_machine", "ProposerMachine", 9000, 50)
+STORAGE: Final = ("impl.storage.tests.test_storage_machine", "StorageMachine", 900, 40)
+"""Module, class, the most walks, and steps. A test ends at its first finding, so a generous limit costs nothing."""
 RARE: Final = ("claim-not-virgin", "adopt-below-promise", "tag-is-a-modification")
 """The ProposerMachine notices these in one walk of a thousand, or never: nothing adopts there, or asks for the time."""
 ELSEWHERE: Final = (
