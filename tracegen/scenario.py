@@ -81,7 +81,7 @@ class ClusterShape:
     - `limits`: with "small", the seed scales pages, queues, parts and memory down (`backend/sim/small_limits.py`), and
       clients send and take bodies slowly, or hang up midway. Only in the simulator.
     - `racks`: the nodes are dealt to this many racks in turn; 0: each has its own.
-    - `drill`: "failure_detector" ends the run with that drill (`backend/sim/detector_drill.py`). Only in the simulator.
+    - `drill`: "failure_detector" ends a simulated run of three or more nodes with `backend/sim/detector_drill.py`.
     """
 
     nodes: int = 3
@@ -342,30 +342,21 @@ def _cluster(reader: TableReader) -> ClusterShape:
     least = reader.integer("min_write_replicas", factor // 2 + 1, 1, NODES_MAX)
     if least > factor:
         reader.fault("min_write_replicas", f"is {least}", f"the factor is {factor}: use 1 to {factor}")
-    heal_every_s = reader.number("heal_every_s", ClusterShape().heal_every_s, 0.0, 3600.0)
-    disks_per_node = reader.integer("disks_per_node", 1, 1, DISKS_MAX)
-    parts_grace_s = reader.number("parts_grace_s", ClusterShape().parts_grace_s, 0.0, 86_400.0)
-    tombstone_grace_s = reader.number("tombstone_grace_s", ClusterShape().tombstone_grace_s, 0.0, 3600.0)
-    slots = reader.integer("slots", 0, 0, SLOTS_MAX)
-    limits = reader.choice("limits", "usual", ("usual", "small"))
-    racks = reader.integer("racks", 0, 0, NODES_MAX)
-    drill = reader.choice("drill", "none", ("none", "failure_detector"))
-    if drill != "none" and nodes < 3:
-        reader.fault("drill", f"is {drill}", f"there are {nodes} nodes: use at least 3")
-    reader.finish()
-    return ClusterShape(
+    shape = ClusterShape(
         nodes,
         factor,
         least,
-        heal_every_s,
-        disks_per_node,
-        parts_grace_s,
-        tombstone_grace_s,
-        slots,
-        limits,
-        racks,
-        drill,
+        heal_every_s=reader.number("heal_every_s", ClusterShape().heal_every_s, 0.0, 3600.0),
+        disks_per_node=reader.integer("disks_per_node", 1, 1, DISKS_MAX),
+        parts_grace_s=reader.number("parts_grace_s", ClusterShape().parts_grace_s, 0.0, 86_400.0),
+        tombstone_grace_s=reader.number("tombstone_grace_s", ClusterShape().tombstone_grace_s, 0.0, 3600.0),
+        slots=reader.integer("slots", 0, 0, SLOTS_MAX),
+        limits=reader.choice("limits", "usual", ("usual", "small")),
+        racks=reader.integer("racks", 0, 0, NODES_MAX),
+        drill=reader.choice("drill", "none", ("none", "failure_detector") if nodes >= 3 else ("none",)),
     )
+    reader.finish()
+    return shape
 
 
 OF_LISTED: Final = ("api", "versioning", "deadline_s", "patience_s")
