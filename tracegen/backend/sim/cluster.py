@@ -130,6 +130,8 @@ class SimCluster:
             self._bucket = SimBucket(loop, chance, self._names, archive.request_life_s)
         archive_limits = draw_archive_limits(random.Random(f"{seed}/archive-limits"), shape, archive.request_life_s)
         self._table = table = cluster_table(shape)
+        if wrong := next((nodes for nodes in table.table if len(set(nodes)) != shape.factor), None):
+            self._problems.append(f"the replication factor is {shape.factor}, and a slot is on {', '.join(wrong)}")
         self._disks = {node.node_id: self._made(node, seed) for node in settings.nodes}
         self._databases = {node.node_id: self._databases_of(node) for node in settings.nodes}
         self._copied_ms: dict[str, int] = {}
