@@ -10,7 +10,7 @@ import pytest
 
 from impl.archive.tests.rig import Clock
 from impl.errors import DiskFull
-from impl.model import NO_BALLOT, Ballot, ReplicaSet
+from impl.model import NO_BALLOT, Ballot, ReplicaSet, Rows
 from impl.node.limits import Timing
 from impl.node.replica.replica import Replica
 from impl.node.tests.rig import seen_by
@@ -18,6 +18,7 @@ from impl.node.upkeep.tombstone_collector import TombstoneCollector
 from impl.protocol.acceptor import on_accept
 from impl.protocol.messages import Accept
 from impl.storage.steps import Committed
+from impl.storage.store import RegisterStore
 from impl.storage.tests.rig import Remembering, head, opened
 
 ALONE: Final = ReplicaSet(("n1",), 1)
@@ -32,14 +33,9 @@ def test_one_that_fails_keeps_no_other_from_being_forgotten(
     async def story() -> None:
         async with opened(tmp_path) as store:
             for path in PATHS:
-                deleted = msgspec.structs.replace(head(1, None, deleted=True), content_type="")
-                accept = Accept(path, Ballot(1, "n1"), deleted, NO_BALLOT)
-                await store.apply(path, 0, partial(on_accept, request=accept))
-            unused: Any = None
-            replica, clock = Replica(store, Remembering(), unused, 1), Clock()
-            collector = TombstoneCollector(
-                seen_by("n1", ALONE), store, replica, unused, clock=clock, timing=Timing(), grace_s=GRACE_S
-            )
+                await _delete(store, path, 1)
+            clock = Clock()
+            collector = _collector(store, clock)
             apply = store.apply
 
             async def fail(path: str, *step: Any) -> Committed:
@@ -55,3 +51,39 @@ def test_one_that_fails_keeps_no_other_from_being_forgotten(
             assert await collector.collect() == 1
 
     asyncio.run(story())
+
+
+def test_a_tombstone_that_replaces_an_old_one_during_a_pass_gets_its_own_grace_time(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def story() -> None:
+        async with opened(tmp_path) as store:
+            await _delete(store, "a", 1)
+            clock, scan = Clock(), store.scan
+            collector = _collector(store, clock)
+
+            async def scan_and_delete(*bounds: Any) -> Rows:
+                rows = await scan(*bounds)
+                await _delete(store, "a", 3)
+                return rows
+
+            await collector.collect()
+            clock.s += GRACE_S
+            monkeypatch.setattr(store, "scan", scan_and_delete)
+            assert await collector.collect() == 0
+
+    asyncio.run(story())
+
+
+async def _delete(store: RegisterStore, path: str, generation: int) -> None:
+    deleted = msgspec.structs.replace(head(generation, None, deleted=True), content_type="")
+    accept = Accept(path, Ballot(generation, "n1"), deleted, NO_BALLOT)
+    await store.apply(path, 0, partial(on_accept, request=accept))
+
+
+def _collector(store: RegisterStore, clock: Clock) -> TombstoneCollector:
+    unused: Any = None
+    replica = Replica(store, Remembering(), unused, 1)
+    return TombstoneCollector(
+        seen_by("n1", ALONE), store, replica, unused, clock=clock, timing=Timing(), grace_s=GRACE_S
+    )

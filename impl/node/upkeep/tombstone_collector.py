@@ -123,10 +123,10 @@ class TombstoneCollector:
         after: str | None = None
         while True:
             rows = await self._store.scan("", after, PAGE)
-            due = [path for path, register in rows.registers if self._is_due(path, register, before)]
+            due = [(path, each.accepted) for path, each in rows.registers if self._is_due(path, each, before)]
             for first in range(0, len(due), COLLECTS_AT_ONCE_MAX):
                 batch = due[first : first + COLLECTS_AT_ONCE_MAX]
-                outcomes = await asyncio.gather(*(self._collect(path) for path in batch))
+                outcomes = await asyncio.gather(*(self._collect(path, accepted) for path, accepted in batch))
                 collected += sum(outcomes)
                 self.total.kept += len(outcomes) - sum(outcomes)
                 self.total.collected += sum(outcomes)
@@ -153,9 +153,9 @@ class TombstoneCollector:
             self._seen_s[path] = (register.accepted, since_s)
         return now_s - since_s >= self._grace_s and self._may_forget()
 
-    async def _collect(self, path: str) -> bool:
+    async def _collect(self, path: str, accepted: Ballot) -> bool:
         try:
-            return await self._forget(path)
+            return await self._forget(path, accepted)
         except Exception as error:  # a failure of one path must not block the others
             if isinstance(error, AmberioError):
                 log.debug("not forgotten", path=path, reason=str(error))
@@ -163,10 +163,11 @@ class TombstoneCollector:
                 log.exception("not forgotten", path=path)
             return False
 
-    async def _forget(self, path: str) -> bool:
+    async def _forget(self, path: str, accepted: Ballot) -> bool:
         slot, group = self._locate(path)
         epoch = self._reply_epoch
-        accepted = (await self._store.read(path)).accepted
+        if (await self._store.read(path)).accepted != accepted:
+            return False  # written since the scan: a newer tombstone has its own grace time
         request = Read(path, next(self._reads))
         replies = await asyncio.gather(*(self._ask(node, request) for node in group.nodes))
         states = {node: reply for node, reply in zip(group.nodes, replies, strict=True) if isinstance(reply, State)}
