@@ -67,7 +67,7 @@ class Registers(Protocol):
         ...
 
     def report_lost(self, on_lost: Callable[[str], None]) -> None:
-        """From now on, call `on_lost` with each path whose row has rotted."""
+        """Call `on_lost` with each path whose row has rotted: those found so far, and later ones."""
         ...
 
 

@@ -346,6 +346,8 @@ class Acceptors(Queries):
 
     def report_lost(self, on_lost: Callable[[str], None]) -> None:
         self._on_lost = on_lost
+        for path in self._lost:  # found while the node started
+            on_lost(path)
 
     def found_rotten(self, rows: Sequence[RottenRow]) -> None:
         """Handle rotten rows. Registers that are still in memory are written again; the others are lost."""

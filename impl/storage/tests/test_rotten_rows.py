@@ -85,6 +85,20 @@ def column_type(connection: apsw.Connection, column: str) -> str:
     return str(types[column])
 
 
+def test_a_register_that_was_lost_before_anyone_listened_is_reported(tmp_path: Path) -> None:
+    async def story() -> None:
+        await kept(tmp_path)
+        rot(tmp_path, "head = x'c1'")
+        lost: list[str] = []
+        async with opened(tmp_path) as store:
+            with pytest.raises(RegisterLost):
+                await store.read("rotten")
+            store.report_lost(lost.append)
+            assert lost == ["rotten"]
+
+    asyncio.run(story())
+
+
 @pytest.mark.parametrize("change", ["body = x'00'", "head = x'c1'", "accepted_round = 3", "promised_node = x'ff'"])
 def test_a_lost_register_neither_promises_nor_accepts_nor_reports_before_it_is_recovered(
     tmp_path: Path, change: str
