@@ -19,7 +19,7 @@ from impl.archive.settings import too_long
 from impl.cluster.peers import Peers
 from impl.doors import Clock
 from impl.errors import ArchiveChanged, ArchiveUnavailable, NotInArchive, ObjectRefused
-from impl.model import Head
+from impl.model import Head, present
 from impl.node.archiving.fetcher import Fetcher
 from impl.node.archiving.tier import Tier
 from impl.node.request.attempts import AttemptQueues
@@ -123,7 +123,7 @@ class Shipper:
         True if the archive still holds it. False if not: then it is shipped again. None if there is a newer head.
         """
         async with self._turn(path):
-            known = await self._reader.known(path)
+            known = await self._known(path)
             if known.head is None or known.head.generation != archived:
                 return None
             looked = await self._look(path, known, known.head)
@@ -151,7 +151,7 @@ class Shipper:
         is_in_doubt = False
         for _ in range(LOOKS_MAX):
             if known is None or self._left_s(known.began_s) <= 0:  # it expired while waiting in the queue
-                known = await self._reader.known(path)
+                known = await self._known(path)
             if known.head is None:
                 return Shipped(0, "")
             if known.head.is_imported:  # its body is there, and nowhere else
@@ -174,6 +174,14 @@ class Shipper:
                     raise
                 is_in_doubt = True
         raise ArchiveUnavailable(f"{path!r} changes in the archive all the time; ask again")
+
+    async def _known(self, path: str) -> Known:
+        """The head of a path. A deletion that only this replica remembers would wait for the archive for ever."""
+        known = await self._reader.known(path)
+        if known.head is not None:
+            return known
+        own = present((await self._store.read(path)).head)
+        return await self._reader.chosen_again(path) if own is not None and own.deleted else known
 
     def _left_s(self, began_s: float) -> float:
         """How long a head read at `began_s` may still be sent. Half a request life later, no request is left."""

@@ -81,6 +81,12 @@ class Reader:
         known = await self._known(path, self._clock.monotonic_s())
         return known if known.head is None else msgspec.structs.replace(known, head=present(known.head))
 
+    async def chosen_again(self, path: str) -> Known:
+        """Like `known`, but by a full round, which also replaces what only a minority holds."""
+        began_s = self._clock.monotonic_s()
+        again = await self._coordinator.run(path, READ)
+        return Known(present(again.result.head), again.ballot, again.event, began_s)
+
     async def _known(self, path: str, began_s: float) -> Known:
         _, group = self._locate(path)
         read = next(self._reads)
