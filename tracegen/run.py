@@ -33,6 +33,7 @@ from tracegen.systems.amberio.archive.witness import accusations, archive_events
 from tracegen.systems.amberio.convergence import Held, await_convergence
 from tracegen.systems.amberio.discarded import discarded
 from tracegen.systems.amberio.probes import coordinator_of
+from tracegen.systems.amberio.tombstone_ages import forgotten_early
 from tracegen.systems.amberio.workload.alive import await_answers, write_everywhere
 from tracegen.systems.amberio.workload.api import api_of
 from tracegen.systems.amberio.workload.client import Client, Shared
@@ -102,6 +103,8 @@ async def carry_out(
     finally:
         recorder.close()
     run.look_for_discarded_disks(places)
+    if inspected is not None:
+        run.check_tombstone_ages(places)
     if places.archive_changes.is_file():
         run.check_archive_writes(places)
     report = run.report(places, backend, mutants)
@@ -210,13 +213,17 @@ class _Run:
     def look_for_discarded_disks(self, places: RunPlaces) -> None:
         self._problems += discarded(places.traces, self.injections)
 
+    def check_tombstone_ages(self, places: RunPlaces) -> None:
+        if self._clocks_are_right:
+            self._problems += forgotten_early(places.traces, self._scenario.cluster.tombstone_grace_s)[:ACCUSATIONS_MAX]
+
     def check_archive_writes(self, places: RunPlaces) -> None:
         """Compare the writes that reached the archive with the nodes' traces, which must be complete."""
         keys = Keys(KEY_PREFIX, self._scenario.key_prefix)
         writes = msgspec.json.Decoder(Change).decode_lines(places.archive_changes.read_bytes())
         events = archive_events(places.traces)
         self._problems += accusations(writes, events, keys)[:ACCUSATIONS_MAX]
-        if not any(fault.nemesis.startswith("clock_") for fault in self._scenario.faults):
+        if self._clocks_are_right:
             self._problems += settled_early(events, self._scenario.archive.request_life_s)[:ACCUSATIONS_MAX]
 
     def report(self, places: RunPlaces, backend: str, mutants: Sequence[str]) -> RunReport:
@@ -265,6 +272,10 @@ class _Run:
             clients=recorder.last_op,
             versions=self._cluster.versions(),
         )
+
+    @property
+    def _clocks_are_right(self) -> bool:
+        return not any(fault.nemesis.startswith("clock_") for fault in self._scenario.faults)
 
     def _expected_messages(self) -> list[str]:
         """Messages outside the API that nodes may answer because of the injected faults."""

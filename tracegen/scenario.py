@@ -185,7 +185,7 @@ class FaultSpec:
     - `share`: the share of requests to the archive that are hit, or of keys that it refuses.
     - `late_s`: how long after it was sent a late request to the archive may arrive.
     - `slows`: the operations that take longer on a slow disk: all, or only syncs.
-    - `table`: where bits of a database flip: in the registers, or in the events that the node's trace may still lack.
+    - `table`: where bits flip: in some registers, their root page, or the events that the node's trace may still lack.
     """
 
     nemesis: str
@@ -468,7 +468,7 @@ def _fault(reader: TableReader, cluster: ClusterShape, archive: ArchiveShape, du
         share=reader.number("share", 0.5, 0.01, 1.0),
         late_s=reader.number("late_s", 2.0, 0.05, 60.0),
         slows=reader.choice("slows", "all", ("all", "syncs")),
-        table=reader.choice("table", "registers", ("registers", "events")),
+        table=reader.choice("table", "registers", ("registers", "registers_root", "events")),
     )
     if cluster.nodes < NODES_FOR[spec.shape]:
         reader.fault("shape", f"is {spec.shape!r}", f"that takes {NODES_FOR[spec.shape]} nodes or more")

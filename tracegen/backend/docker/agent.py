@@ -106,7 +106,7 @@ def put_back(disk: str) -> int:
 def rot_rows(disk: str, seed: str, table: str) -> int:
     """Flip a bit in some rows of a table, in each database on this disk. Returns how many.
 
-    With those of registers, a bit flips in each listed index; of other tables, which are small, one in the first page.
+    With those of registers, a bit flips in each listed index; with any other `table`, one in its root page.
     The bits are flipped in the file itself, as a disk would do it: SQLite would write whole pages. The indexes that
     list all paths are spared: if those and the rows were damaged, the node would have lost its disk.
     """
@@ -117,7 +117,7 @@ def rot_rows(disk: str, seed: str, table: str) -> int:
         connection.execute("VACUUM")  # leaves no older copies of rows in pages of other tables
         connection.execute("PRAGMA wal_checkpoint(TRUNCATE)")
         pieces = list(_pieces(connection, draw)) if table == "registers" else []
-        names = INDEXES if table == "registers" else (table,)
+        names = INDEXES if table == "registers" else (table.removesuffix("_root"),)
         places = ", ".join("?" * len(names))
         roots = connection.execute(f"SELECT rootpage FROM sqlite_master WHERE name IN ({places})", names).fetchall()
         connection.close()

@@ -290,7 +290,7 @@ class SimCluster:
         count = 0
         for file, vfs in self._databases[node]:
             connection = open_database(file, vfs=vfs)
-            page = page_of(connection, table)
+            page = page_of(connection, table.removesuffix("_root"))
             count += rot_database(connection, seed) if table == "registers" else 1
             copy_back(connection)
             connection.close()

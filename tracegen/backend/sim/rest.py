@@ -43,8 +43,8 @@ class Rest:
         self._forgets = self._heals and 0 < shape.tombstone_grace_s <= SOON_S and self._settles == archive.is_there
 
     async def repaired(self) -> list[str]:
-        """The damage that nodes fail to repair. Call it before clients read everything, as reads repair, too."""
-        return await self._lasting(self._damage, *([_rotten_rows] if self._heals else []))
+        """The damage that nodes fail to repair. Call it before the final reads and writes, which repair, too."""
+        return await self._lasting(self._damage, *([_rotten_rows, self._unshipped] if self._heals else []))
 
     async def reached(self) -> list[str]:
         """Everything that keeps the cluster from being at rest."""
@@ -80,10 +80,21 @@ class Rest:
             parts, unreadable = node.parts(), node.disk.unreadable
             for (slot, digest), uses in inside.uses().items():
                 content = parts.get((slot, digest))
-                if self._archive.evict_above_bytes and (content is None or all(use.is_archived for use in uses)):
+                archived = [use.is_archived for use in uses]
+                if self._archive.evict_above_bytes and (any(archived) if content is None else all(archived)):
                     continue  # all replicas may have evicted it
                 if content is None or digest in unreadable or hashlib.sha256(content).hexdigest() != digest:
                     yield f"{node.name} has no good copy of the part {digest[:12]} of {uses[0].path}"
+
+    def _unshipped(self, nodes: Nodes) -> Iterator[str]:
+        """Objects that the scenario archives get there, whatever the nodes have queued or set aside."""
+        for node, inside in nodes if self._settles else ():
+            for path, _, register in inside.rows:
+                if register is None or register.head is None or path.startswith(SYSTEM_START):
+                    continue
+                is_due = not register.head.deleted and not register.head.is_imported
+                if is_due and register.archived < register.generation and self._archive.mode_of(path) != "none":
+                    yield f"{node.name} has generation {register.generation} of {path}, which is not archived"
 
     def _garbage(self, nodes: Nodes) -> Iterator[str]:
         """Parts that nothing names are deleted, and tombstones are forgotten."""

@@ -209,7 +209,7 @@ class SimDisk:
         return digest
 
     def rot_page(self, file: Path, page: range) -> None:
-        """Give a page of a database, by its place in the file, a wrong checksum."""
+        """Give a page of a database, by its place in the file, a wrong checksum until it is written again."""
         self._files[str(file)].rotten = page
 
     def spoil(self) -> bool:
@@ -456,6 +456,8 @@ class _VfsFile:
         if not self._disk.take_room(len(data)):
             raise apsw.FullError("the simulated disk is full")
         self._file.write(bytes(data), offset)
+        if offset in self._file.rotten:
+            self._file.rotten = range(0)
 
     def xTruncate(self, newsize: int) -> None:
         if self._may_write():

@@ -22,10 +22,13 @@ from tracegen.systems.amberio.workload.client import Shared
 from tracegen.systems.amberio.workload.settings_model import DOCUMENTS, lost_setting
 from tracegen.systems.amberio.workload.shapes import bare, header
 from tracegen.systems.amberio.workload.uploads_model import UploadsModel
+from tracegen.systems.amberio.workload.versions_model import VersionsModel
 
 CLIENT: Final = "final-talk-"
 RACES: Final = 3
 """How often a bucket is deleted during a concurrent write."""
+REPEATING: Final = (b"again" * 20, b"again" * 20, b"last" * 20)
+"""The parts of an object in which one occurs twice."""
 
 
 class _NoAnswer(Exception):
@@ -200,6 +203,10 @@ async def _in_s3(shared: Shared, one: Connection, other: Connection) -> AsyncIte
         yield wrong
     if wrong := await _use_uploads(shared, one, f"{bucket}-uploads"):
         yield wrong
+    if wrong := await _use_versions(shared, one, f"{bucket}-versions"):
+        yield wrong
+    async for line in _delete_beside_a_write(shared, one, other, f"{bucket}-uploads/replaced"):
+        yield line
 
 
 async def _change_settings(shared: Shared, one: Connection, other: Connection, bucket: str) -> str:
@@ -217,7 +224,19 @@ async def _use_uploads(shared: Shared, one: Connection, bucket: str) -> str:
         return await _ask(shared, one, method, target, headers, body)
 
     await _ask(shared, one, "PUT", bucket, (), b"")
-    return await UploadsModel(ask, f"{bucket}/object", random.Random(f"{shared.seed}/talk/uploads")).first_difference()
+    chance = random.Random(f"{shared.seed}/talk/uploads")
+    busy, idle = (UploadsModel(ask, f"{bucket}/{key}", chance) for key in ("object", "idle"))
+    if shared.cluster.archive is None:
+        return await busy.first_difference()
+    # the idle object shares no part with an upload, and has time to be evicted
+    return await idle.write(REPEATING) or await busy.first_difference() or await idle.check_content()
+
+
+async def _use_versions(shared: Shared, one: Connection, bucket: str) -> str:
+    await _ask(shared, one, "PUT", bucket, (), b"")
+    await _ask(shared, one, "PUT", f"{bucket}?versioning", (), _versioning("Enabled"))
+    chance = random.Random(f"{shared.seed}/talk/versions")
+    return await VersionsModel(partial(_ask, shared, one), bucket, chance).first_difference()
 
 
 async def _delete_several(shared: Shared, one: Connection, bucket: str) -> AsyncIterator[str]:
@@ -281,6 +300,17 @@ async def _tag_beside_a_write(shared: Shared, one: Connection, other: Connection
     )
     if header(await _ask(shared, one, "GET", target), b"x-amz-meta-age") != "new":
         yield f"tagging {target} has undone the metadata of a concurrent write"
+
+
+async def _delete_beside_a_write(shared: Shared, one: Connection, other: Connection, target: str) -> AsyncIterator[str]:
+    """Delete an object if it has its size, while a longer one replaces it: in either order, the new one stays."""
+    await _ask(shared, one, "PUT", target, (), b"old")
+    put, _ = await asyncio.gather(
+        _ask(shared, one, "PUT", target, (), b"longer"),
+        _ask(shared, other, "DELETE", target, (("x-amz-if-match-size", "3"),)),
+    )
+    if put.status == 200 and (await _ask(shared, one, "GET", target)).body != b"longer":
+        yield f"a delete of {target} has removed an object that did not meet its condition"
 
 
 async def _delete_a_bucket_of_markers(shared: Shared, one: Connection, bucket: str) -> AsyncIterator[str]:

@@ -53,6 +53,7 @@ class Native:
 
     def __init__(self) -> None:
         self._sizes = Sizes()
+        self._etags: dict[str | None, str] = {}  # by the SHA-256 of the body
 
     async def begin(self, cluster: Cluster) -> None:
         return None
@@ -73,6 +74,10 @@ class Native:
         result = _written(answer, deleted=not is_put)
         if is_put and not result.is_replay:
             self._sizes.learn(result.etag, len(write.body))
+            if result.outcome == "ok" and result.etag:
+                known = self._etags.setdefault(write.sha256, result.etag)
+                if known != result.etag:  # a retry would pass for another write
+                    return replace(result, unexpected=f"the same bytes got the etags {known} and {result.etag}")
         return result
 
     async def read(self, connection: Connection, read: Read) -> Result:

@@ -27,7 +27,7 @@ READ_S: Final = 10.0
 AGAIN_S: Final = 0.2
 
 Ask = Callable[[str, str, Sequence[tuple[str, str]], bytes | None], Awaitable[Answer]]
-"""Sends method, target, headers and body; for a GET, it raises only Lost and NotSent."""
+"""Sends method, target, headers and body."""
 Named = Sequence[tuple[int, str]]
 """The numbers and etags of the parts that a completion asks for."""
 
@@ -50,7 +50,7 @@ class _Upload:
 
 
 class UploadsModel:
-    """The object at `target`, which does not exist yet, and its uploads."""
+    """The object at `target`, which does not exist yet, and its uploads. A GET raises only Lost and NotSent."""
 
     def __init__(self, ask: Ask, target: str, chance: random.Random) -> None:
         self._ask = ask
@@ -64,8 +64,10 @@ class UploadsModel:
 
         One upload stays open at the end: the audit of the disks looks for its parts.
         """
-        for step in (self._begin, self._send_all, self._complete_last, *(self._step,) * STEPS):
-            if wrong := await step():
+        if wrong := await self.write(BODIES):  # so that later uploads have parts in common with the object
+            return wrong
+        for _ in range(STEPS):
+            if wrong := await self._step():
                 return wrong
         await asyncio.sleep(max(REST_S))
         for upload in self._open[1:]:
@@ -73,14 +75,13 @@ class UploadsModel:
                 return wrong
         return ""
 
-    async def _send_all(self) -> str:
-        """Upload every body as a part, so that later uploads have parts in common with the object."""
-        for number, body in zip(NUMBERS, BODIES, strict=True):
+    async def write(self, bodies: Sequence[bytes]) -> str:
+        """Write the object from these parts, and return what was wrong, or ""."""
+        if wrong := await self._begin():
+            return wrong
+        for number, body in enumerate(bodies, 1):
             if wrong := await self._send(self._open[-1], number, body):
                 return wrong
-        return ""
-
-    async def _complete_last(self) -> str:
         return await self._complete(self._open[-1])
 
     async def _step(self) -> str:
@@ -89,7 +90,7 @@ class UploadsModel:
             return await self._begin()
         if chance.random() < 0.1:
             await asyncio.sleep(chance.uniform(*REST_S))
-            return await self._check_content()
+            return await self.check_content()
         upload = chance.choice(self._open)
         if len(upload.parts) < len(NUMBERS) and chance.random() < 0.5:
             return await self._send_any(upload)
@@ -124,7 +125,7 @@ class UploadsModel:
             return f"an upload cannot be completed with its own parts: {answer.status} {answer.body[:200]!r}"
         self._open.remove(upload)
         self._content = upload.body
-        return await self._check_content()
+        return await self.check_content()
 
     async def _complete_wrongly(self, upload: _Upload) -> str:
         """Name a part that has been replaced since: this must be refused, and leave the upload as it is."""
@@ -151,7 +152,7 @@ class UploadsModel:
         document = f"<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>"
         return await self._ask("POST", self._of(upload), headers, document.encode())
 
-    async def _check_content(self) -> str:
+    async def check_content(self) -> str:
         """The object must have the bytes of the last completed upload, and return them soon."""
         clock = asyncio.get_running_loop().time
         end_s = clock() + READ_S

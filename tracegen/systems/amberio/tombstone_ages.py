@@ -1,0 +1,41 @@
+"""Checks that tombstones are kept for their grace time: their write ids are what makes a retry harmless.
+
+The spec has no clocks, so this compares the times in the traces. It needs a run in which no clock was wrong.
+"""
+
+import re
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+ROUNDING_S: Final = 0.002
+"""Traces have whole milliseconds."""
+
+_OF_INTEREST: Final = re.compile(rb'^.*"event":"(?:Propose|Collect)".*\n', re.MULTILINE)
+
+
+class _Line(msgspec.Struct, gc=False):
+    event: str
+    node: str
+    time_ms: int
+    path: str
+    ballot: tuple[int, str] | None = None
+    was_accepted: tuple[int, str] | None = None
+
+
+def forgotten_early(traces: Path, grace_s: float) -> list[str]:
+    """One line for each tombstone that a node forgot less than `grace_s` after it was proposed."""
+    if not grace_s:
+        return []
+    decode = msgspec.json.Decoder(_Line).decode
+    lines = [
+        decode(line) for file in sorted(traces.glob("*.ndjson")) for line in _OF_INTEREST.findall(file.read_bytes())
+    ]
+    proposed_ms = {(line.path, line.ballot): line.time_ms for line in lines if line.event == "Propose"}
+    return [
+        f"{line.node} forgot a tombstone of {line.path} after {age_s:g} s; the grace time is {grace_s:g} s"
+        for line in lines
+        if line.event == "Collect" and (line.path, line.was_accepted) in proposed_ms
+        if (age_s := (line.time_ms - proposed_ms[line.path, line.was_accepted]) / 1000) < grace_s - ROUNDING_S
+    ]
