@@ -17,7 +17,10 @@ RARE: Final = ("claim-not-virgin", "adopt-below-promise", "tag-is-a-modification
 ELSEWHERE: Final = (
     "row-unchecked",  # rows do not rot in the StorageMachine, but in impl/storage/tests/test_rotten_rows.py
     # the others need several objects or nodes, or a full, failing or lost disk: simulated clusters cover them
+    "amended-version-becomes-current",
+    "backlog-misses-size-change",
     "bad-sector-not-replaced",
+    "cache-filled-before-commit",
     "caught-up-cache",
     "cold-step-on-old",
     "condition-before-replay",
@@ -29,14 +32,22 @@ ELSEWHERE: Final = (
     "gc-page-by-found",
     "generation-of-vacant",
     "highest-generation",
+    "inline-row-drops-older",
     "list-merge-cut-unsaid",
     "list-passes-over-rot",
     "mark-before-commit",
+    "marker-below-prefix-widens-scan",
+    "next-head-stays-set-aside",
+    "none-match-etag-needs-object",
     "null-version-in-place",
     "parts-page-of-several-disks",
+    "promise-drops-archive-record",
+    "rebuild-drops-agreed-deletions",
     "registers-with-parts",
+    "replay-forgets-first-proposal",
     "replay-window-one-too-long",
     "reserve-lent",
+    "row-scrub-skips-bodies",
     "same-size-same-body",
     "scan-disks-in-service",
     "stale-after-rejoin",
@@ -52,7 +63,7 @@ def of(*files: str) -> list[str]:
 
 CORE: Final = ("impl/protocol/acceptor", "impl/protocol/change", "impl/protocol/proposer")
 WALKS: Final = [
-    *((ACCEPTOR, name) for name in of("impl/protocol/acceptor")),
+    *((ACCEPTOR, name) for name in of("impl/protocol/acceptor") if name not in ELSEWHERE),
     *((PROPOSER, name) for name in of(*CORE) if name not in (*RARE, *ELSEWHERE)),
     *((STORAGE, name) for name in of("impl/storage/") if name not in ELSEWHERE),
 ]
