@@ -11,6 +11,6 @@ from tracegen.swarm.trial import try_seed
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize("seed", [287, 365, 535, 752, 903, 1481, 1717, 1732, 2170])
+@pytest.mark.parametrize("seed", [287, 365, 535, 752, 903, 1481, 1717, 1732, 2170, 3035])
 def test_a_seed_that_once_failed_passes(seed: int, tmp_path: Path) -> None:
     assert try_seed(seed, (), tmp_path).found == ()

@@ -134,6 +134,7 @@ class SimCluster:
             self._problems.append(f"the replication factor is {shape.factor}, and a slot is on {', '.join(wrong)}")
         self._disks = {node.node_id: self._made(node, seed) for node in settings.nodes}
         self._databases = {node.node_id: self._databases_of(node) for node in settings.nodes}
+        self._lost_registers: set[str] = set()
         self._copied_ms: dict[str, int] = {}
         self._ends_ms: list[tuple[str, int]] = []
         self._nodes = {
@@ -210,8 +211,15 @@ class SimCluster:
 
     def _keep_watch(self) -> None:
         for node in self._nodes.values():
-            node.check_invariants(self._paths)
+            node.check_marks()
+            node.check_parts(self._paths, self._may_lack_parts)
         self.loop.call_later(WATCH_EVERY_S, self._keep_watch, context=contextvars.Context())
+
+    def _may_lack_parts(self, node: str, path: str, generation: int) -> bool:
+        """A node that recovers a register may take over a head that was replaced, and collected, meanwhile."""
+        rows = (row for other in self._nodes.values() if (inside := other.inside()) for row in inside.rows)
+        newer = (row.path == path and row.register and row.register.generation > generation for row in rows)
+        return node in self._lost_registers and any(newer)
 
     def client_latency_s(self) -> float:
         return self._draw.uniform(*LATENCY_S)
@@ -270,6 +278,7 @@ class SimCluster:
 
     async def lose_disk(self, node: str) -> int:
         assert self._nodes[node].owner is None, f"{node} has its disk in use"
+        self._lost_registers.add(node)
         return self._disks[node].empty()
 
     async def copy_disk(self, node: str) -> None:
@@ -280,6 +289,7 @@ class SimCluster:
     async def restore_disk(self, node: str) -> int:
         """Restores only disks whose copy is old enough: the server does not promise to notice others."""
         assert self._nodes[node].owner is None, f"{node} has its disk in use"
+        self._lost_registers.add(node)
         ends_ms = [end_ms for other, end_ms in self._ends_ms if other != node]
         old = old_for_certain(self._places.traces, node, self._copied_ms[node], self._now_ms(), ends_ms)
         disks = self._numbered(node)
@@ -287,6 +297,7 @@ class SimCluster:
 
     async def rot_rows(self, node: str, seed: str, table: str) -> int:
         assert self._nodes[node].owner is None, f"{node} has its disk in use"
+        self._lost_registers.add(node)
         count = 0
         for file, vfs in self._databases[node]:
             connection = open_database(file, vfs=vfs)

@@ -207,7 +207,7 @@ class SimNode:
             raise StruckAgain(f"{self.name} was killed while it started")
         now.running = running
         now.marks = Inside(running).marks_on_disk
-        self.check_invariants(())
+        self.check_marks()
         now.api = NativeApi(running.node)
         s3 = S3Api(running.node, self._settings.s3, None, self.clock)
         of_archive = ArchiveApi(running.node, running.tiering).routes() if running.tiering is not None else ()
@@ -392,8 +392,8 @@ class SimNode:
         """Is less space reserved on a disk than once was?"""
         return any(space.is_short for space in self._spaces.values())
 
-    def check_invariants(self, paths: Iterable[str]) -> None:
-        """At any time, the marks that it knows have not fallen, and it has the parts of its heads of these paths."""
+    def check_marks(self) -> None:
+        """At any time, the marks that it knows have not fallen."""
         inside = self.inside()
         if inside is None or self._now is None:
             return
@@ -401,12 +401,17 @@ class SimNode:
         for disk, mark in before.items():
             if self._now.marks.get(disk, 0) < mark:
                 self.violations[f"{self.name} has lowered the mark that it knew of disk {disk}"] = None
-        for path in paths if self._loop.time() < self._removed_s + ACCEPT_S else ():
+
+    def check_parts(self, paths: Iterable[str], is_excused: Callable[[str, str, int], bool]) -> None:
+        """At any time, it has the parts of its heads of these paths. `is_excused` gets node, path and generation."""
+        if self._loop.time() >= self._removed_s + ACCEPT_S or (inside := self.inside()) is None:
+            return
+        for path in paths:
             register = inside.cached(path)
             if register is None or register.archived or register.head is None:
                 continue
             for digest in sorted(digests_in(register.head)):
-                if not self.disk.has_part(digest):
+                if not self.disk.has_part(digest) and not is_excused(self.name, path, register.generation):
                     gone = f"{self.name} has accepted a head of {path}, and its part {digest[:12]} was gone"
                     self.violations[gone] = None
 
