@@ -282,10 +282,11 @@ class Replay:
                 number = int(match[1])
                 last[number] = max(last.get(number, 0), int(match[2]))
         for number, (segment, trace) in enumerate(zip(located, packed, strict=True), start=1):
-            name = self.traces.keys[trace.key]
             if number not in last:
+                name = self.traces.keys[trace.key]
                 raise CannotCheck(f"the trace of {name!r} has no initial state: the initial predicate is false")
             if last[number] > len(trace.rows):
+                name = self.traces.keys[trace.key]
                 raise CannotCheck(f"TLC refused the trace of {name!r} once and accepted it once")
             self._refused[segment] = last[number] - 1
 
