@@ -55,6 +55,8 @@ ELSEWHERE = {
     "tracegen run minority-partition --seed 7": "integration/test_tutorial.py",
     "tracegen run minority-partition --backend docker": "tracegen/tests/test_docker_run.py",
     "checker verify": "integration/test_tutorial.py",
+    "checker new-spec": "checker/tests/test_new_spec.py",
+    "checker history": "checker/tests/consistency/test_command.py",
     "checker model": "checker/tests/test_model.py",
     "tracegen sim --seeds": "tracegen/tests/test_swarm.py",
     "tracegen sim --cluster": "integration/test_dask_cluster.py",
