@@ -18,6 +18,10 @@ PART_BYTES: Final = 8 * 1024 * 1024
 RECENT_WRITES_MAX: Final = 16
 SYSTEM_START: Final = "/"
 """The prefix of internal registers, which are not objects; no client's path begins with it."""
+BUCKETS_START: Final = SYSTEM_START + "b/"
+"""The prefix of the buckets' registers."""
+CONTROL_START: Final = SYSTEM_START + "c/"
+"""The prefix of other registers that many requests read and few change, such as identities and encryption keys."""
 UPLOADS_START: Final = SYSTEM_START + "u/"
 """The prefix of registers of unfinished uploads."""
 UPLOAD_PARTS_START: Final = SYSTEM_START + "p/"

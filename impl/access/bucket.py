@@ -10,9 +10,9 @@ from typing import Final, Literal
 import msgspec
 
 from impl.access.errors import InvalidRequest
-from impl.model import INLINE_BODY_BYTES_MAX, SYSTEM_START, Attributes, Head
+from impl.model import BUCKETS_START, INLINE_BODY_BYTES_MAX, Attributes, Head
 
-START: Final = SYSTEM_START + "b/"
+START: Final = BUCKETS_START
 """The prefix of the paths of buckets' registers."""
 NAME_CHARS_MAX: Final = 63
 DOCUMENTS_BYTES_MAX: Final = INLINE_BODY_BYTES_MAX
