@@ -263,6 +263,17 @@ class BadBytes(AmberioError):
     remedy = "Put the object back from a copy of yours, or from a backup ([backup](backup.md))."
 
 
+class KeyUnavailable(AmberioError):
+    """The node lacks a master key that the cluster uses, or cannot reach the key service; nothing was written."""
+
+    code, status, outcome, retry_after_s = "KeyUnavailable", 503, "failed", 1
+    remedy = "Use another node, and check this one's section `encryption` ([configuration](configuration.md))."
+
+
+class BadSeal(BadBytes):
+    """Something encrypted fails its authentication: it was altered, or belongs elsewhere."""
+
+
 class PeerError(AmberioError):
     """Another node was unreachable, or did not answer in time.
 

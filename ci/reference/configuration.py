@@ -46,6 +46,10 @@ MEANINGS: Final = {
         "key_file": "PEM: its private key (chmod 600)",
         "ca_file": "PEM: the authority that signs the certificates of all nodes",
     },
+    "encryption": {
+        "keys[].name": "the name of a master key; of those with the same name, the first encrypts and all decrypt",
+        "keys[].secret": "32 random bytes as text, best as `${NAME}`; `auth.cluster_secret` is the last `default` key",
+    },
     "archive": {
         "archive_type": "the kind of archive ([`archive.md`](archive.md))",
         "mode": "when a write is answered: once the archive has it, or before; `none`: it is not archived",
@@ -146,6 +150,7 @@ _EXAMPLE: Final = {
         ]
     },
     "archive": {"archive_type": "s3", "rules": [{"prefix": "a"}]},
+    "encryption": {"keys": [{}]},
     "tls": _TLS,
     "peer_tls": _TLS,
 }

@@ -32,6 +32,7 @@ from impl.config.tls import PeerTlsSettings, TlsSettings
 from impl.config.yaml_reader import BadYaml, read_yaml
 from impl.errors import ConfigError
 from impl.host.private_files import exposed_mode
+from impl.keys.settings import read_encryption
 from impl.model import INLINE_BODY_BYTES_MAX, TOTAL_SLOTS
 
 LAME_DUCK_S: Final = 7.0
@@ -113,6 +114,7 @@ def read_settings(root: Section) -> Settings:
         monitoring=read_monitoring(root.section("monitoring")),
         tls=_read_tls(root, nodes),
         peer_tls=_read_peer_tls(root, nodes),
+        encryption=read_encryption(root.section("encryption")),
         archive=archive,
         init_scan=read_scan(root.section("init_scan"), archive),
     )

@@ -12,6 +12,7 @@ from impl.archive.settings import ArchiveSettings, ScanSettings
 from impl.cluster.registry.settings import RegistrySettings
 from impl.config.tls import PeerTlsSettings, TlsSettings
 from impl.errors import ConfigError
+from impl.keys.settings import EncryptionSettings
 from impl.model import TOTAL_SLOTS
 
 
@@ -174,6 +175,7 @@ class Settings(msgspec.Struct, frozen=True):
     archive: ArchiveSettings = ArchiveSettings()
     init_scan: ScanSettings = ScanSettings()
     registry: RegistrySettings = RegistrySettings()
+    encryption: EncryptionSettings = EncryptionSettings()
 
     def node(self, node_id: str | None) -> NodeSettings:
         """The settings of one node; None means the only one. Raises ConfigError if there is no such node."""

@@ -53,6 +53,8 @@ from impl.config.tls import Certificate, PeerTlsSettings, peer_context, server_c
 from impl.doors import Clock, RealClock, RealRandom
 from impl.errors import AmberioError, ConfigError, InternalError
 from impl.host.freed_memory import FreedMemory
+from impl.keys.cluster_keys import ClusterKeys
+from impl.keys.master import MasterKeys, configured
 from impl.node.archiving.importer import no_bucket
 from impl.node.life.opening import Doors
 from impl.node.life.running import Running
@@ -175,6 +177,8 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
     if node is None:
         return 0
     try:
+        cluster_keys = ClusterKeys(node.node, _master_keys(settings))
+        reloads.register("master keys", _master_keys, cluster_keys.take_over, covers=("encryption.keys",))
         api = NativeApi(node.node)
         verifier = Verifier(keys.ring, settings.s3.region, settings.s3.simple_keys, settings.s3.signature_v2)
         s3 = S3Api(node.node, settings.s3, verifier, RealClock())
@@ -226,6 +230,10 @@ def _beside(reloads: Reloads, keys: KeysFile, clock: Clock) -> tuple[BackgroundT
         BackgroundTask("keys", follow_keys, every(clock, LOOKS_EVERY_S), rests_first=True),
         BackgroundTask("freed memory", memory.look, memory.rest, rests_first=True),
     )
+
+
+def _master_keys(settings: Settings) -> MasterKeys:
+    return configured(settings.encryption, settings.auth.cluster_secret)
 
 
 def _tls_context(settings: Settings) -> ssl.SSLContext:
