@@ -158,6 +158,19 @@ class Cluster(RuleBasedStateMachine):
     def reaches(self, a: str, b: str) -> bool:
         return a != b and (a, b) not in self.cut and not {a, b} & self.dead
 
+    def believable(self, node: str) -> set[Health]:
+        """What a neighbour may think of a live node.
+
+        A probe goes two hops. So a node that is three hops away suspects it again and again, and its neighbours
+        believe each such rumour until it is refuted.
+        """
+
+        def with_neighbours(nodes: set[str]) -> set[str]:
+            return nodes | {b for a in nodes for b in NAMES if self.reaches(a, b)}
+
+        probing = with_neighbours(with_neighbours({node}))
+        return {Health.ALIVE} if with_neighbours(probing) == probing else {Health.ALIVE, Health.SUSPECT}
+
     def ping(self, a: str, b: str) -> None:
         self.views[b].merge(self.views[a].rumours(), self.now_s)
         self.views[a].merge(self.views[b].rumours(), self.now_s)
@@ -175,7 +188,7 @@ class Cluster(RuleBasedStateMachine):
                 if other in self.dead:
                     assert view.health(other) is Health.DOWN, (name, other)
                 elif self.reaches(name, other):
-                    assert view.health(other) is Health.ALIVE, (name, other)
+                    assert view.health(other) in self.believable(other), (name, other)
                     assert view.drains(other) is (other in self.drains), (name, other)
 
 
