@@ -3,7 +3,6 @@
 Data that a failed sync should have made durable may be there or not. Once the disk works again, the node is restarted.
 """
 
-from tracegen.errors import HarnessError
 from tracegen.nemesis.face import Scene, Seen, all_started
 from tracegen.nemesis.powers import SimulatedCluster, simulated
 
@@ -33,11 +32,5 @@ class DiskError:
     async def _bring_back(self, cluster: SimulatedCluster, node: str) -> None:
         """Start a node that has stopped, unless its disk fails again by now: that fault will start it again."""
         await cluster.settle(node)
-        disk = cluster.disk(node)
-        if cluster.state(node) != "gone" or disk.is_failing:
-            return
-        try:
+        if cluster.state(node) == "gone" and not cluster.disk(node).is_failing:
             await cluster.start_node(node)
-        except HarnessError:
-            if not disk.is_failing:
-                raise

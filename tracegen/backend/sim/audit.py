@@ -7,7 +7,8 @@ When a write is acknowledged, each part of its body is on a write quorum of disk
   it.
 - The parts of an unfinished upload are on a write quorum of disks, and no parts are left of one that is over.
 
-Parts that are in the archive need not be on a disk: a node may evict them.
+Parts that are in the archive need not be on a disk: a node may evict them. Nor need the body of a replica that
+is behind, where nodes evict: the archive may have replaced it since.
 """
 
 import hashlib
@@ -15,7 +16,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path, PurePath
 from typing import Final
 
-from impl.model import PART_BYTES, SYSTEM_START, UPLOAD_PARTS_START, UPLOADS_START, Ballot, Head, slot_of
+from impl.model import NULL_VERSION, PART_BYTES, SYSTEM_START, UPLOAD_PARTS_START, UPLOADS_START, Ballot, Head, slot_of
 from impl.protocol.placement import Table
 from impl.storage import database, scans
 from tracegen.backend.sim.disks import SimDisks
@@ -35,6 +36,8 @@ def audit(
     table: Table,
     write_quorum: int,
     archived: Mapping[str, bytes],
+    *,
+    evicts: bool,
 ) -> list[str]:
     """One line for each broken promise. Call it when all nodes have stopped, with working disks.
 
@@ -52,8 +55,12 @@ def audit(
     heads = {node: _heads(files) for node, files in databases.items()}
     in_archive = _archived_parts(heads, archived)
     for node, of_node in heads.items():
-        for path, (_, head) in of_node.items():
-            lacking = sorted(digests_in(head) - stored[node].keys() - in_archive)
+        for path, (ballot, head) in of_node.items():
+            needed = digests_in(head)
+            is_behind = any(path in other and other[path][0] > ballot for other in heads.values())
+            if evicts and is_behind and head.version == NULL_VERSION:
+                needed = {ref.digest for version in head.older for ref in version.parts}
+            lacking = sorted(needed - stored[node].keys() - in_archive)
             if lacking and not path.startswith(SYSTEM_START):
                 problems.append(f"{node} has accepted a head of {path} and not its part {lacking[0][:12]}")
     for path, digest, slot in _uploading(heads, len(table), write_quorum):

@@ -254,7 +254,8 @@ class SimCluster:
             self._places.archive_changes.write_bytes(b"".join(lines))
         problems = [f"an exception nobody caught: {error}" for error in self.loop.errors]
         problems += [*self._problems, *(line for node in self._nodes.values() for line in node.violations)]
-        problems += audit(self._disks, self._databases, self._table.table, self._table.write_quorum, archived)
+        table, evicts = self._table, self._settings.archive.evict_above_bytes > 0
+        problems += audit(self._disks, self._databases, table.table, table.write_quorum, archived, evicts=evicts)
         problems += rotten_rows(self._databases)
         return problems
 

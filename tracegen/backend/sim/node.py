@@ -202,7 +202,8 @@ class SimNode:
             running = await self._unless_ended(now, self._start(is_new))
         except AmberioError as error:
             self._end(now)
-            raise HarnessError(f"{self.name} does not start: {error}") from error
+            kind = StruckAgain if self.disk.is_failing else HarnessError  # that fault starts it when it ends
+            raise kind(f"{self.name} does not start: {error}") from error
         if running is None:
             raise StruckAgain(f"{self.name} was killed while it started")
         now.running = running

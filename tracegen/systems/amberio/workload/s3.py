@@ -292,8 +292,8 @@ def _out_of_order(before: Sequence[ListedVersion], page: Sequence[ListedVersion]
 
 
 def _copied(write: Write, piece: bytes) -> tuple[tuple[str, str], ...]:
-    """The headers that copy this part from the source; none if it has other bytes, or there is no source."""
-    if not write.source_etag or write.source is None or (first := write.body.find(piece)) < 0:
+    """The headers that copy this part from the source; none if it has other bytes or none, or there is no source."""
+    if not piece or not write.source_etag or write.source is None or (first := write.body.find(piece)) < 0:
         return ()
     return (
         ("x-amz-copy-source", _target(write.source)),
