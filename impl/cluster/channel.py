@@ -40,6 +40,7 @@ class Channel:
         self._endpoint = endpoint
         self._link: Link | None = None
         self._life = 0
+        self._incarnation = 0
         self._lost: asyncio.Event = asyncio.Event()
         self._is_back: asyncio.Event = asyncio.Event()
         self._pending: dict[int, tuple[float, OnAnswer]] = {}
@@ -147,6 +148,11 @@ class Channel:
         if self._link is not None and self._life < life:
             self._link.close(f"it was in its life {self._life}, and is in its life {life}")
 
+    def leave_if_older(self, other: "Channel") -> None:
+        """Hang up if another channel has reached a later process of the node. A power cut closes no connections."""
+        if self._link is not None and (self._life, self._incarnation) < (other._life, other._incarnation):
+            self._link.close("it has restarted")
+
     def distrust(self, reason: str) -> None:
         if self._link is not None:
             self._link.distrust(reason)
@@ -209,7 +215,7 @@ class Channel:
             raise
         link = Link(endpoint, self._received, self._gone, seals)
         self._lost = asyncio.Event()
-        self._link, self._life = link, answer.life
+        self._link, self._life, self._incarnation = link, answer.life, answer.incarnation
         dialled.confirm(seals)
         dialled.transport.set_protocol(link)
         link.opened(dialled.transport, dialled.leftover)

@@ -237,6 +237,9 @@ class Peers:
             channel.sweep(now_s)
             if is_ping_due:
                 channel.ping(now_s)
+        if is_ping_due:
+            for node, channel in self._bulk.items():
+                channel.leave_if_older(self._control[node])
         for probe in self._liveness.tick():
             if self._lives.own:  # an uninitialised node does not ask others to probe
                 self._ask_others(probe)

@@ -170,8 +170,8 @@ class PartStore(Collector):
             del self._unsettled[part]
 
     def _get(self, slot: int, digest: str) -> bytes:
-        self.uses.used((slot, digest))
         part = self._right(slot, digest)
+        self.uses.used((slot, digest))  # not before: attempts to repair unreadable garbage would keep it for ever
         self._read += 1
         return part
 

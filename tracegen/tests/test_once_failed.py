@@ -9,8 +9,10 @@ import pytest
 
 from tracegen.swarm.trial import try_seed
 
+SEEDS = (287, 365, 535, 752, 903, 1481, 1717, 1732, 2170, 3035, 4973, 5501, 5590, 6608, 7658, 8380, 9460)
+
 
 @pytest.mark.deep
-@pytest.mark.parametrize("seed", [287, 365, 535, 752, 903, 1481, 1717, 1732, 2170, 3035])
+@pytest.mark.parametrize("seed", SEEDS)
 def test_a_seed_that_once_failed_passes(seed: int, tmp_path: Path) -> None:
     assert try_seed(seed, (), tmp_path).found == ()

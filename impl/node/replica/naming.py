@@ -99,6 +99,9 @@ class Naming:
             if needed:
                 missing = await self._still_missing(slot, needed, looks)
                 await self._have(path, slot, missing, self._source(path, head, own.head), may_be_lost)
+            if doubted := _doubted(own, head):
+                missing = await self._missing(slot, doubted)
+                await self._have(path, slot, missing, self._source(path, head, own.head), may_be_lost=True)
             yield
         finally:
             self._parts.release(slot, named)
@@ -161,6 +164,17 @@ def _relied_on(own: Register, head: Head) -> set[str]:
     if may_be_evicted and not _keeps_body(own.head, head):
         return older
     return older | {ref.digest for ref in own.head.parts}
+
+
+def _doubted(own: Register, head: Head) -> list[PartRef]:
+    """The parts that `head` takes over, and that may have been evicted before the archive's record was dropped.
+
+    Such a register (spec: Doubt) looks like one that was never archived.
+    """
+    if own.head is None or own.archived or own.head.version != NULL_VERSION or _keeps_body(own.head, head):
+        return []
+    named = {ref for version in head.versions for ref in version.parts}
+    return [ref for ref in own.head.parts if ref in named]
 
 
 def _keeps_body(own: Head, head: Head) -> bool:

@@ -61,16 +61,18 @@ async def unless_replaced(
     body: AsyncGenerator[bytes | memoryview, None],
     look: Callable[[str], Awaitable[Head | None]],
 ) -> AsyncGenerator[bytes | memoryview, None]:
-    """Yield the body. If a part is missing only because the object was replaced meanwhile, raise ReplacedMeanwhile."""
+    """Yield the body. If a part is missing only because the object was replaced meanwhile, raise ReplacedMeanwhile.
+
+    That includes a write that keeps the body as an older version: an evicted part then moves from the archive to the
+    disks, and the read may have missed it in both places.
+    """
     async with contextlib.aclosing(body):
         try:
             async for piece in body:
                 yield piece
         except BadBytes:
             now = await look(path)
-            versions = () if now is None else (now.parts, *(each.parts for each in now.older))
-            named = {ref.digest for parts in versions for ref in parts}
-            if all(ref.digest in named for ref in head.parts):
+            if now is not None and now.generation == head.generation:
                 raise
             raise ReplacedMeanwhile(f"{path!r} was replaced while its body was read; ask again") from None
 

@@ -19,7 +19,7 @@ from impl.node.replica.replica import Replica
 from impl.node.request.uploads import Source, Uploads
 from impl.protocol.change import Change, apply
 from impl.protocol.messages import Accept, Failure, Reply, State
-from impl.protocol.tiering import on_confirm
+from impl.protocol.tiering import on_confirm, on_doubt
 from impl.storage.layout import Layout
 from impl.storage.parts import PartStore, sha256
 from impl.storage.store import RegisterStore
@@ -147,6 +147,18 @@ def test_a_part_that_was_evicted_is_fetched_for_a_new_version_but_not_for_new_at
             assert isinstance(await one.accept_head(3, marked), Failure)
             one.others.error = None
             assert isinstance(await one.accept_head(4, marked), State) and one.others.fetched == [ONE.digest]
+
+    asyncio.run(run())
+
+
+def test_an_evicted_part_is_fetched_even_if_the_archive_was_doubted_since(tmp_path: Path) -> None:
+    async def run() -> None:
+        async with node(tmp_path) as one:
+            await one.accept(1, ONE)
+            assert await one.evict(ONE)
+            await one.store.apply(PATH, SLOT, partial(on_doubt, path=PATH, generation=1, cause=""))
+            assert isinstance(await one.accept(2, TWO, older=[ONE]), State)
+            assert await one.here() == {ONE.digest, TWO.digest}
 
     asyncio.run(run())
 

@@ -99,7 +99,7 @@ OLDER_VERSION = Version(1, False, "etag", len(PART), "text/plain", 0, None, (REF
     ("now", "raises"),
     [
         (HEAD, BadBytes),
-        (msgspec.structs.replace(NEWER, older=(OLDER_VERSION,)), BadBytes),
+        (msgspec.structs.replace(NEWER, older=(OLDER_VERSION,)), ReplacedMeanwhile),
         (NEWER, ReplacedMeanwhile),
         (None, ReplacedMeanwhile),
     ],
