@@ -27,14 +27,13 @@ from integration.test_documents import DOCUMENTS, ROOT
 
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 INLINE = re.compile(r"(?<!`)`([^`\n]+)`(?!`)")
-OURS = re.compile(r"(?:[A-Z_]+=\S+ +)*(?:\.venv/bin/)?(tracegen|checker|make|python -m impl\.\w+) +(.*)")
+OURS = re.compile(r"(?:[A-Z_]+=\S+ +)*(?:\.venv/bin/)?(tracegen|checker|make|amberio|python -m impl\.\w+) +(.*)")
 OF_SERVER = re.compile(r"(?:start|join|drain|undrain|quickstart) .+")
 """How the documents call a command of the server in a sentence."""
 APPS = {
     "tracegen": tracegen.cli.app,
     "checker": checker.cli.app,
     "python -m impl.volumes": impl.volumes.command.app,
-    PROGRAM: command_line.app,
 }
 TARGETS = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE))
 
@@ -87,6 +86,8 @@ def shown_in(text: str) -> list[str]:
 
 @cache
 def commands_of(program: str) -> Any:
+    if program not in APPS:
+        return command_line.commands().commands
     return typer.main.get_command(APPS[program]).commands  # type: ignore[attr-defined]
 
 
@@ -94,10 +95,14 @@ def refusal(program: str, arguments: list[str]) -> str:
     """Why the program does not take these arguments, or ""."""
     if program == "make":
         return ", ".join({argument for argument in arguments if "=" not in argument} - TARGETS)
-    command, *rest = command_line.with_command(arguments) if program == PROGRAM else arguments
+    command, *rest = command_line.with_command(arguments) if program in (PROGRAM, "amberio") else arguments
     try:
-        if command != "--help":
-            commands_of(program)[command].make_context(command, rest)
+        if command not in ("--help", *command_line.COMPLETION):
+            found = commands_of(program)[command]
+            while hasattr(found, "commands") and rest:
+                found = found.commands[rest.pop(0)]
+            if not hasattr(found, "commands"):
+                found.make_context(command, rest)
     except Exception as error:
         return f"{type(error).__name__} {error}"
     return ""

@@ -16,6 +16,7 @@ import pytest
 from impl.access.auth import Verifier
 from impl.access.credentials import KeyRing
 from impl.access.settings import MonitoringSettings, NativeSettings
+from impl.api.admin.api import SECTIONS, admin_routes
 from impl.api.guard import Guard
 from impl.api.internal import InternalApi
 from impl.api.membership import MembershipApi
@@ -58,7 +59,8 @@ def served() -> Iterator[tuple[str, str]]:
     membership = MembershipApi("n1", ["n1"], MagicMock(), MagicMock(), lambda: 0, door)
     s3 = S3Api(node, S3Settings(), None, clock)
     for_nodes = (*internal.routes(), *membership.routes())
-    for route in all_routes(node, ClientApis(NativeApi(node), s3, guard), for_nodes, ()):
+    admin = admin_routes([object.__new__(section) for section in SECTIONS])
+    for route in all_routes(node, ClientApis(NativeApi(node), s3, guard, admin), for_nodes, ()):
         if route.pattern != PATTERN:
             below = re.sub(r"(?<=/)\.[*+]$", f"{BUCKET}/{KEY}", route.pattern)
             yield from ((method, re.sub(r"\[\^/\]\+", "1", below)) for method in route.operations)

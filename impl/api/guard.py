@@ -34,6 +34,9 @@ from impl.model import NULL_VERSION
 _SEEN_BY_POLICIES: Final = (b"referer", b"user-agent", b"if-match", b"if-none-match", b"x-amz-content-sha256")
 """The headers that policy conditions can match. Others never match, as this API ignores them."""
 
+ADMIN: Final = "admin_"
+"""How the names of the admin API's operations begin. No setting opens them to anonymous clients."""
+
 _WRITES: Final = frozenset({"put", "delete"})
 
 
@@ -92,6 +95,7 @@ class Guard:
         handle = self._write_in_bucket(operation.handle) if name in _WRITES else operation.handle
         handle = self._for_expected_owner(handle, operation.right)
         is_open = name in self._monitoring.anonymous if name in (HEALTH, METRICS) else self._native.anonymous
+        is_open = is_open and not name.startswith(ADMIN)
         return Operation(name, handle if is_open else self._checked(name, handle, operation.right))
 
     def _checked(self, name: str, handle: Handler, needs: RightOf) -> Handler:
@@ -104,6 +108,10 @@ class Guard:
                 _check_body(request, verified.payload)
                 return await handle(request)
             right = needs(request)
+            if right is not None and not right.bucket:
+                self._admit_to_cluster(verified, right)
+                _check_body(request, verified.payload)
+                return await handle(request)
             authorizer = await self._authorizer(request, verified, right) if right is not None else None
             if right is None:
                 raise self._refusal(verified, "this is for root keys only")
@@ -119,6 +127,11 @@ class Guard:
             return await (handle(request) if name == "put" else _hiding_absence(handle, request, authorizer))
 
         return checked
+
+    def _admit_to_cluster(self, verified: Verified, right: Right) -> None:
+        """Raises AccessDenied unless a key that is not root may do this to the cluster."""
+        if verified.identity.anonymous or right.actions:
+            raise self._refusal(verified, f"{', '.join(right.actions) or 'this'} is not allowed")
 
     def _for_expected_owner(self, handle: Handler, needs: RightOf) -> Handler:
         """Wraps an operation: checks the owner that the client expects the bucket to have.

@@ -19,3 +19,8 @@ def printable_json(encoded: str) -> str:
     if encoded.isprintable():
         return encoded
     return "".join(char if char.isprintable() else json.dumps(char)[1:-1] for char in encoded)
+
+
+def brief(error: Exception) -> str:
+    """An error's text without the reprs of urllib3's objects at its start."""
+    return str(error).rpartition(">: ")[2] or type(error).__name__

@@ -9,20 +9,14 @@ from typing import Final
 import msgspec
 import urllib3
 
+from impl.api.http.exchange import ErrorBody
 from impl.cluster.secret import CHALLENGE, PROOF, Secret
 from impl.config.settings import Address
 from impl.errors import AmberioError, ConfigError, PeerError
+from impl.host.printable import brief
 
 TIMEOUT_S: Final = 5.0
 ANSWER_BYTES_MAX: Final = 16 * 1024 * 1024
-
-
-class _Message(msgspec.Struct):
-    message: str
-
-
-class _ErrorBody(msgspec.Struct):
-    error: _Message
 
 
 def ask(
@@ -67,14 +61,9 @@ def _stranger(address: Address) -> ConfigError:
     return ConfigError(f"{address} does not know the cluster's secret, so it is no node of ours; check the address")
 
 
-def brief(error: Exception) -> str:
-    """An error's text without the reprs of urllib3's objects at its start."""
-    return str(error).rpartition(">: ")[2] or type(error).__name__
-
-
 def _refusal(address: Address, status: int, content: bytes) -> AmberioError:
     try:
-        text = msgspec.json.decode(content, type=_ErrorBody).error.message
+        text = msgspec.json.decode(content, type=ErrorBody).error.message
     except msgspec.DecodeError:
         return ConfigError(f"{address} is no Amberio node that could be asked: HTTP status {status}; check the address")
     if status == 403:

@@ -1,13 +1,16 @@
 """The commands of `python -m impl.server`, their help and their exit codes. main.py does the work."""
 
 import os
+import pkgutil
 import sys
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, Final
 
 import typer
+from typer.core import TyperGroup
 
+from impl.cli import COMMANDS
 from impl.config.tls import PeerTlsSettings
 from impl.errors import AmberioError
 from impl.host.private_files import PRIVATE_UMASK
@@ -18,6 +21,7 @@ from impl.server.program import PROGRAM, complain
 JOIN_WAIT_S: Final = 30.0
 DRAIN_WAIT_S: Final = 30.0
 HELP: Final = ("-h", "--help")
+COMPLETION: Final = ("--install-completion", "--show-completion")
 
 EXIT_CODES: Final = {
     "start": ("stopped, or initialised", "failed while running: the log says why", "cannot start as asked"),
@@ -28,7 +32,10 @@ EXIT_CODES: Final = {
 }
 """What 0, 1 and 2 mean, for each command; "" if it never ends so. Also for `docs/errors.md`."""
 
-ABOUT: Final = """Run one node of an Amberio cluster. SIGTERM or SIGINT stops it; SIGHUP reloads its configuration.
+ABOUT: Final = """Run one node of an Amberio cluster, or administer a running cluster.
+
+SIGTERM or SIGINT stops a node; SIGHUP reloads its configuration. The commands that administer find their key as the AWS
+CLI does, and the cluster in AMBERIO_ENDPOINT.
 
 Without a command, the options are those of start. A cluster of one node needs this config.yaml (chmod 600):
 
@@ -49,7 +56,6 @@ def _epilog(command: str, *examples: str) -> str:
 app = typer.Typer(
     help=ABOUT,
     epilog=_epilog("start", "quickstart ./data", "--config config.yaml --node n1"),
-    add_completion=False,
     rich_markup_mode=None,
     context_settings={"help_option_names": HELP, "max_content_width": 120},
 )
@@ -68,8 +74,9 @@ DrainWait = Annotated[float, typer.Option(metavar="SECONDS", help="How long drai
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command line, and return the exit code."""
     os.umask(PRIVATE_UMASK)
+    given = with_command(sys.argv[1:] if arguments is None else arguments)
     try:
-        typer.main.get_command(app).main(with_command(sys.argv[1:] if arguments is None else arguments), PROGRAM)
+        commands(*given[:1]).main(given, "amberio" if Path(sys.argv[0]).name == "amberio" else PROGRAM)
     except AmberioError as error:
         complain(str(error))
         return 2
@@ -78,9 +85,19 @@ def main(arguments: Sequence[str] | None = None) -> int:
     return 0
 
 
+def commands(called: str = "") -> TyperGroup:
+    """The commands. If `called` is one of them, no module is imported for the others: a node must start fast."""
+    found = typer.main.get_command(app)
+    assert isinstance(found, TyperGroup)
+    if called not in found.commands:
+        for name in (called,) if called in COMMANDS else COMMANDS:
+            found.add_command(typer.main.get_command(pkgutil.resolve_name(COMMANDS[name])), name)
+    return found
+
+
 def with_command(arguments: Sequence[str]) -> list[str]:
     """The arguments, with `start` in front if they begin with an option."""
-    is_implied = bool(arguments) and arguments[0].startswith("-") and arguments[0] not in HELP
+    is_implied = bool(arguments) and arguments[0].startswith("-") and arguments[0] not in (*HELP, *COMPLETION)
     return ["start", *arguments] if is_implied else list(arguments)
 
 

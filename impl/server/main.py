@@ -62,6 +62,7 @@ from impl.node.life.start import start_node
 from impl.protocol.placement import Site
 from impl.server import logging as logs
 from impl.server import peer_listener
+from impl.server.administration import administration
 from impl.server.receiving import receive
 from impl.server.reloading import Reloads
 from impl.server.sharing import Shared, share
@@ -183,7 +184,7 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
         verifier = Verifier(keys.ring, settings.s3.region, settings.s3.simple_keys, settings.s3.signature_v2)
         s3 = S3Api(node.node, settings.s3, verifier, RealClock())
         guard = Guard(node.node, verifier, RealClock(), settings.native, settings.monitoring, s3.bucket_guard)
-        apis = ClientApis(api, s3 if settings.s3.enabled else None, guard)
+        apis = ClientApis(api, s3 if settings.s3.enabled else None, guard, administration())
         listener, *for_nodes = await _listen(start, node, apis, reloads, direct)
         if certificate is not None and me.tls_bind_addr is not None:
             await listener.add_tls(me.tls_bind_addr.host, me.tls_bind_addr.port, certificate.context)
@@ -284,6 +285,7 @@ class ClientApis:
     native: NativeApi
     s3: S3Api | None
     guard: Guard
+    admin: Sequence[Route] = ()
 
 
 def all_routes(
@@ -296,6 +298,7 @@ def all_routes(
     """
     ownership, iceberg = OwnershipApi(node.node, apis.guard.keys, RealClock()), IcebergApi(node.node)
     for_clients = (*apis.native.routes(), *ownership.routes(), *iceberg.routes(), metrics_route(collectors))
+    for_clients += tuple(apis.admin)
     if node.tiering is not None:
         for_clients += ArchiveApi(node.node, node.tiering).routes()
     return (*apis.guard.guarded(for_clients), *for_nodes, *(apis.s3.routes() if apis.s3 is not None else ()))

@@ -82,7 +82,10 @@ Handler = Callable[[Request], Awaitable[Answer]]
 
 
 class Right(msgspec.Struct, frozen=True):
-    """Permission for `actions` on an object, or on the bucket if `key` is None. `prefix` is the prefix of a listing."""
+    """Permission for `actions` on an object, or on the bucket if `key` is None. `prefix` is the prefix of a listing.
+
+    If `bucket` is "", the actions are those of the admin API, on the whole cluster; every key has the right to none.
+    """
 
     actions: tuple[str, ...]
     bucket: str
@@ -119,14 +122,18 @@ def json_answer(status: int, value: object, headers: HeaderPairs = ()) -> Answer
     return Answer(status, (JSON_TYPE, *headers), body, len(body))
 
 
-class _ErrorText(msgspec.Struct, frozen=True):
+class ErrorText(msgspec.Struct, frozen=True):
+    """Clients match on `code`; `message` is for people."""
+
     code: str
     message: str
     request_id: str
 
 
-class _ErrorBody(msgspec.Struct, frozen=True):
-    error: _ErrorText
+class ErrorBody(msgspec.Struct, frozen=True):
+    """The body of an error answer."""
+
+    error: ErrorText
 
 
 def error_answer(error: AmberioError, request_id: str, headers: HeaderPairs = ()) -> Answer:
@@ -138,7 +145,7 @@ def error_answer(error: AmberioError, request_id: str, headers: HeaderPairs = ()
     if isinstance(error, MethodNotAllowed):
         headers += (("Allow", ", ".join(error.allowed)),)
     text = str(error) or (type(error).__doc__ or error.code).strip().splitlines()[0]
-    return json_answer(error.status, _ErrorBody(_ErrorText(error.code, printable(text), request_id)), headers)
+    return json_answer(error.status, ErrorBody(ErrorText(error.code, printable(text), request_id)), headers)
 
 
 async def answer_to(request: Request, operation: Operation) -> Answer:

@@ -1,0 +1,103 @@
+"""How an operation of the admin API is declared. Its route, its permission and its OpenAPI entry follow from that.
+
+    class BucketsAdmin:
+        @endpoint("PUT", "/buckets/{bucket}/quota", "PutBucketQuota")
+        async def put_quota(self, asked: NewQuota) -> Quota: ...
+
+`asked` is one struct, filled from the URL's path, its query and the JSON body; leave it out if there is no input. A
+parameter `request` receives the HTTP request. The result is sent as JSON, unless it is an `Answer`.
+"""
+
+import inspect
+import re
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any, Final, TypeVar
+from urllib.parse import unquote
+
+import msgspec
+
+from impl.api import arguments
+from impl.api.http.exchange import Answer, Request, Right, json_answer, read_body
+from impl.errors import InvalidArgument
+
+PREFIX: Final = "/_admin/v1"
+BODY_BYTES_MAX: Final = 1024 * 1024
+NO_STORE: Final = ("Cache-Control", "no-store")
+_PARAMETER: Final = re.compile(r"\{(\w+)\}")
+
+Method = TypeVar("Method", bound=Callable[..., Awaitable[object]])
+
+
+@dataclass(frozen=True)
+class Endpoint:
+    """An operation. `path` is below PREFIX, and `name` is its id in OpenAPI and in the audit log.
+
+    `needs` are the policy actions that a key must be allowed. Those of S3 apply to the `{bucket}` in the path.
+    """
+
+    method: str
+    path: str
+    name: str
+    needs: tuple[str, ...]
+    function: Callable[..., Awaitable[object]]
+
+    @property
+    def pattern(self) -> str:
+        """The regular expression of its route."""
+        return PREFIX + _PARAMETER.sub("[^/]+", self.path)
+
+    @property
+    def parameters(self) -> list[str]:
+        """The names of the fields that come from the path."""
+        return _PARAMETER.findall(self.path)
+
+    @cached_property
+    def types(self) -> Mapping[str, Any]:
+        """The types of `asked`, `request` and `return`, as far as the function has them."""
+        return inspect.get_annotations(self.function, eval_str=True)
+
+    def right(self, request: Request) -> Right:
+        """The permission that a request needs."""
+        is_on_bucket = any(action.startswith("s3:") for action in self.needs)
+        return Right(self.needs, self._in_path(request)["bucket"] if is_on_bucket else "")
+
+    async def handle(self, section: object, request: Request) -> Answer:
+        """Call the function as a method of `section`. Raises InvalidArgument if the input does not fit its type."""
+        given: dict[str, object] = {"request": request} if "request" in self.types else {}
+        if "asked" in self.types:
+            given["asked"] = await self._asked(request)
+        result = await self.function(section, **given)
+        return result if isinstance(result, Answer) else json_answer(200, result, (NO_STORE,))
+
+    async def _asked(self, request: Request) -> object:
+        body = await read_body(request, BODY_BYTES_MAX)
+        query = arguments.query_arguments(request.query)
+        in_query = {name: value for name, value in query.items() if not name.lower().startswith("x-amz-")}
+        try:
+            in_body = msgspec.json.decode(body or b"{}", type=dict[str, Any])
+            fields = in_query | in_body | self._in_path(request)  # the path last: the permission was checked for it
+            return msgspec.convert(fields, self.types["asked"], strict=False)
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+            raise InvalidArgument(f"{self.name}: {str(error)[:200]}; see {PREFIX}/openapi.json") from None
+
+    def _in_path(self, request: Request) -> dict[str, str]:
+        segments = zip(self.path.split("/"), request.path.removeprefix(PREFIX).split("/"), strict=True)
+        return {name[1:-1]: unquote(value) for name, value in segments if name.startswith("{")}
+
+
+def endpoint(method: str, path: str, name: str, needs: tuple[str, ...] | None = None) -> Callable[[Method], Method]:
+    """Declare a method as an operation. It needs the action `admin:<name>` by default; with `needs=()`, any key."""
+
+    def declare(function: Method) -> Method:
+        actions = (f"admin:{name}",) if needs is None else needs
+        vars(function)["endpoint"] = Endpoint(method, path, name, actions, function)
+        return function
+
+    return declare
+
+
+def endpoints_of(section: type) -> Iterator[Endpoint]:
+    """The operations that a class declares, in their order."""
+    return (member.endpoint for member in vars(section).values() if hasattr(member, "endpoint"))

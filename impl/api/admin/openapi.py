@@ -1,0 +1,78 @@
+"""The OpenAPI 3.1 document of the admin API, from the declarations of its operations. Pure."""
+
+import inspect
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+import msgspec
+
+from impl.api.admin.endpoints import PREFIX, Endpoint
+from impl.api.http.exchange import Answer, ErrorBody
+
+Schema = dict[str, Any]
+
+_SECURITY: Final = {
+    "sigv4": {
+        "type": "apiKey",
+        "in": "header",
+        "name": "Authorization",
+        "description": "AWS Signature Version 4, for the service s3 and the cluster's region.",
+    },
+    "bearer": {"type": "http", "scheme": "bearer", "description": "The token of a key in the keys file."},
+}
+
+
+def document(endpoints: Sequence[Endpoint]) -> dict[str, Any]:
+    """The document, as values that JSON can hold."""
+    named = (each.types.get(name, Answer) for each in endpoints for name in ("asked", "return"))
+    types = [kind for kind in dict.fromkeys((ErrorBody, *named)) if kind is not Answer]
+    references, components = msgspec.json.schema_components(types, ref_template="#/components/schemas/{name}")
+    schemas = dict(zip(types, references, strict=True))
+    paths: dict[str, dict[str, Schema]] = {}
+    for each in endpoints:
+        operation = _operation(each, schemas)
+        if "asked" in each.types:
+            operation |= _inputs(each, components[schemas[each.types["asked"]]["$ref"].rpartition("/")[2]])
+        paths.setdefault(PREFIX + each.path, {})[each.method.lower()] = operation
+    return {
+        "openapi": "3.1.0",
+        "info": {"title": "Amberio admin API", "version": "1"},
+        "security": [{name: []} for name in _SECURITY],
+        "paths": paths,
+        "components": {"schemas": components, "securitySchemes": _SECURITY},
+    }
+
+
+def summary(each: Endpoint) -> str:
+    """The first paragraph of an operation's docstring, in one line."""
+    return " ".join((inspect.getdoc(each.function) or "").partition("\n\n")[0].split())
+
+
+def _operation(each: Endpoint, schemas: Mapping[object, Schema]) -> Schema:
+    result = schemas.get(each.types["return"])
+    return {
+        "operationId": each.name,
+        "summary": summary(each),
+        "description": inspect.getdoc(each.function),
+        "x-policy-actions": list(each.needs),
+        "responses": {
+            "200": {"description": "Done."} | ({"content": {"*/*": {}}} if result is None else _json(result)),
+            "default": {"description": "An error."} | _json(schemas[ErrorBody]),
+        },
+    }
+
+
+def _inputs(each: Endpoint, asked: Schema) -> Schema:
+    """The fields of `asked` as parameters of the path, and the others as those of the query, or as the body."""
+    others = dict(asked["properties"])
+    required = [name for name in asked["required"] if name not in each.parameters]
+    in_path = [{"name": name, "in": "path", "required": True, "schema": others.pop(name)} for name in each.parameters]
+    if each.method in ("PUT", "POST"):
+        body = {"type": "object", "properties": others, "required": required}
+        return {"parameters": in_path, "requestBody": _json(body)}
+    in_query = [{"name": name, "in": "query", "required": name in required, "schema": others[name]} for name in others]
+    return {"parameters": in_path + in_query}
+
+
+def _json(schema: Schema) -> Schema:
+    return {"content": {"application/json": {"schema": schema}}}

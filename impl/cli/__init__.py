@@ -1,0 +1,15 @@
+"""The commands of `amberio` that administer a running cluster. They are clients: they sign requests with a key.
+
+The commands that run a node are in `impl/server/command_line.py`, which imports a module of this package only when it
+is called for.
+"""
+
+from typing import Final
+
+COMMANDS: Final = {
+    "openapi": "impl.cli.openapi:app",
+}
+"""Each command or group of commands, and its `typer.Typer`, as module and attribute."""
+
+EXIT_CODES: Final = ("done", "the answer is no: unhealthy, denied, refused, or not finished", "cannot do as asked")
+"""What 0, 1 and 2 mean, for all of them."""

@@ -1,0 +1,61 @@
+"""What commands print. Names may come from untrusted clients, so no control character or markup takes effect."""
+
+from collections.abc import Iterable, Sequence
+from datetime import UTC, datetime
+from typing import Final
+
+import msgspec
+from rich.console import Console, RenderableType
+from rich.status import Status
+from rich.table import Table
+from rich.text import Text
+
+from impl.host.printable import printable, printable_json
+
+PIPE_COLUMNS: Final = 10_000
+"""The width of output that goes to a program, which wants whole lines."""
+_UNITS: Final = ("B", "KiB", "MiB", "GiB", "TiB", "PiB")
+
+
+def print_json(value: object) -> None:
+    """Print a value as one line of JSON."""
+    print(printable_json(msgspec.json.encode(value).decode()), flush=True)
+
+
+def print_for_people(*parts: RenderableType) -> None:
+    """Print lines and tables."""
+    console = Console(markup=False, highlight=False, emoji=False)
+    if not console.is_terminal:
+        console.width = PIPE_COLUMNS
+    for part in parts:
+        console.print(printable(part, keep="\n") if isinstance(part, str) else part)
+
+
+def table(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> Table:
+    """A table; None is shown as a dash."""
+    made = Table(box=None, pad_edge=False, header_style="bold")
+    for title in titles:
+        made.add_column(title.upper(), overflow="fold")
+    for row in rows:
+        made.add_row(*map(_cell, row))
+    return made
+
+
+def _cell(value: object) -> Text:
+    return value if isinstance(value, Text) else Text("-" if value is None else printable(str(value)))
+
+
+def progress(text: str) -> Status:
+    """A context in which a terminal shows a spinner with this text, on standard error; `update` changes the text."""
+    return Console(stderr=True).status(Text(printable(text)))
+
+
+def size(size_bytes: float) -> str:
+    """A number of bytes for people: `1.5 GiB`."""
+    power = min(max(int(size_bytes).bit_length() - 1, 0) // 10, len(_UNITS) - 1)
+    return f"{size_bytes / 1024**power:.{1 if power else 0}f} {_UNITS[power]}"
+
+
+def moment(time_ms: int) -> str:
+    """Milliseconds since 1970 for people, in UTC."""
+    return datetime.fromtimestamp(time_ms / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")

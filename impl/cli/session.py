@@ -1,0 +1,88 @@
+"""A command's connection to a cluster. Keys, region and certificates are found as the AWS CLI finds them."""
+
+from collections.abc import Mapping
+from typing import Any, Final
+from urllib.parse import quote, urlencode
+
+import botocore.session
+import msgspec
+import urllib3
+from botocore.auth import S3SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.config import Config
+from rich.console import RenderableType
+
+from impl.api.admin.endpoints import PREFIX
+from impl.api.http.exchange import ErrorBody
+from impl.cli.output import print_for_people, print_json
+from impl.errors import AmberioError
+from impl.host.printable import brief
+
+ENDPOINT: Final = "http://127.0.0.1:8080"
+TIMEOUT: Final = urllib3.Timeout(connect=5.0, read=300.0)
+
+
+class CommandError(AmberioError):
+    """A command cannot do as asked."""
+
+
+class Unavailable(CommandError):
+    """The node does not answer, or asks for patience: another attempt may succeed."""
+
+
+class Session:
+    """Sends signed requests to one node, and prints results. Raises CommandError if there is no key."""
+
+    def __init__(self, endpoint: str | None, profile: str | None, as_json: bool) -> None:
+        self._aws = botocore.session.Session(profile=profile)
+        self._aws.get_component("credential_provider").remove("iam-role")  # waits for EC2, whose keys are not ours
+        self._credentials = self._aws.get_credentials()
+        if self._credentials is None:
+            raise CommandError("no access key: export AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give --profile")
+        self.endpoint: str = (endpoint or self._aws.get_scoped_config().get("endpoint_url", ENDPOINT)).rstrip("/")
+        if not self.endpoint.startswith(("http://", "https://")):
+            raise CommandError(f"the endpoint is {self.endpoint!r}; give a URL such as {ENDPOINT}")
+        self.as_json = as_json
+        self._region = self._aws.get_config_variable("region") or "us-east-1"
+        authorities = self._aws.get_config_variable("ca_bundle")
+        self._http = urllib3.PoolManager(timeout=TIMEOUT, retries=False, ca_certs=authorities)
+
+    def admin(self, method: str, path: str, /, **fields: object) -> Any:
+        """Call the admin API, and return its decoded answer. `path` is below its prefix, and not percent-encoded.
+
+        The fields go into the body of a PUT or POST, and else into the query; those that are None are left out.
+        """
+        given = {name: value for name, value in fields.items() if value is not None}
+        if method in ("PUT", "POST"):
+            return msgspec.json.decode(self.send(method, PREFIX + path, body=msgspec.json.encode(given)))
+        return msgspec.json.decode(self.send(method, PREFIX + path, given))
+
+    def send(self, method: str, path: str, query: Mapping[str, object] | None = None, body: bytes = b"") -> bytes:
+        """Send a signed request, and return the body of its answer. Raises CommandError unless it succeeds."""
+        url = self.endpoint + quote(path) + (f"?{urlencode(query, quote_via=quote)}" if query else "")
+        request = AWSRequest(method, url, data=body)
+        S3SigV4Auth(self._credentials.get_frozen_credentials(), "s3", self._region).add_auth(request)
+        try:
+            reply = self._http.request(method, url, body=body or None, headers=dict(request.headers), redirect=False)
+        except urllib3.exceptions.HTTPError as error:
+            raise Unavailable(f"{self.endpoint} does not answer: {brief(error)}; check --endpoint") from None
+        if reply.status < 300:
+            return reply.data
+        try:
+            refusal = msgspec.json.decode(reply.data, type=ErrorBody).error
+            text = f"{refusal.code}: {refusal.message}"
+        except msgspec.DecodeError:
+            text = f"{self.endpoint} answers with HTTP status {reply.status}; is it an Amberio node?"
+        raise Unavailable(text) if reply.status in (502, 503, 504) else CommandError(text)
+
+    def client(self, service: str) -> Any:
+        """A botocore client of the same node, for `s3`, `iam` or `sts`. Its errors end the command with code 2."""
+        config = Config(s3={"addressing_style": "path"}, retries={"mode": "standard"})
+        return self._aws.create_client(service, self._region, endpoint_url=self.endpoint, config=config)
+
+    def show(self, result: object, *for_people: RenderableType) -> None:
+        """Print the result as JSON if that was asked for, and else these lines and tables."""
+        if self.as_json:
+            print_json(result)
+        else:
+            print_for_people(*for_people)
