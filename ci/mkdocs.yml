@@ -30,6 +30,7 @@ nav:
       - Run three nodes: cluster.md
       - Connect an S3 client: clients.md
       - Manage access: access.md
+      - Encrypt objects: encryption.md
       - Connect nodes: nodes.md
       - Restart and reload: restarts.md
       - Upgrade: upgrade.md

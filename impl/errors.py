@@ -267,7 +267,14 @@ class KeyUnavailable(AmberioError):
     """The node lacks a master key that the cluster uses, or cannot reach the key service; nothing was written."""
 
     code, status, outcome, retry_after_s = "KeyUnavailable", 503, "failed", 1
-    remedy = "Use another node, and check this one's section `encryption` ([configuration](configuration.md))."
+    remedy = "Use another node, and check this one's keys ([encryption](encryption.md))."
+
+
+class NoSuchMasterKey(AmberioError):
+    """Neither the configuration nor Vault has a usable key of this name."""
+
+    code, status = "NoSuchMasterKey", 400
+    remedy = "Name another key, or have an operator add it ([encryption](encryption.md))."
 
 
 class BadSeal(BadBytes):

@@ -44,7 +44,14 @@ class Ballot(msgspec.Struct, frozen=True, order=True, array_like=True):
 NO_BALLOT: Final = Ballot(0, "")
 
 Attributes = tuple[tuple[str, str], ...]
-"""Names and values that an API stores with an object; nothing below the API interprets them."""
+"""Names and values that an API stores with an object; below the API, only the archive's code looks at any of them."""
+ENVELOPE: Final = "envelope"
+"""The attribute without which an encrypted body cannot be read, so that the archive must keep it."""
+STORED_BYTES: Final = "stored-bytes"
+"""The attribute with the size of an encrypted body; a head's `size_bytes` is that of the plaintext."""
+ARCHIVED_ETAG: Final = "archived-etag"
+"""The attribute with the archive's etag of an encrypted body that was imported; a head's `etag` is the client's."""
+OF_ENCRYPTION: Final = frozenset({ENVELOPE, STORED_BYTES, ARCHIVED_ETAG})
 
 
 class PartRef(msgspec.Struct, frozen=True, array_like=True):
@@ -141,6 +148,11 @@ class Head(msgspec.Struct, frozen=True, array_like=True):
         """All versions, oldest first; the last one is the current one."""
         current = self.current
         return self.older if current is None else (*self.older, current)
+
+    @property
+    def stored_bytes(self) -> int:
+        """The size of the current version's body as it is stored."""
+        return int(dict(self.attributes).get(STORED_BYTES, self.size_bytes))
 
     @property
     def version_ids(self) -> tuple[int, ...]:

@@ -337,9 +337,9 @@ def test_a_copy_has_the_same_bytes_and_the_metadata_that_was_asked_for(s3: Any, 
 
 def test_what_is_not_offered_says_so_in_xml(s3: Any, nodes: S3Nodes, bucket: str) -> None:
     with refused("NotImplemented", 501):
-        s3.put_bucket_encryption(Bucket=bucket, ServerSideEncryptionConfiguration={"Rules": []})
+        s3.get_object_torrent(Bucket=bucket, Key="k")
     with refused("NotImplemented", 501):
-        s3.put_object(Bucket=bucket, Key="k", Body=b"x", ServerSideEncryption="AES256")
+        s3.put_object(Bucket=bucket, Key="k", Body=b"x", ServerSideEncryption="aws:kms:dsse")
     with refused("NoSuchBucketPolicy", 404):
         s3.get_bucket_policy(Bucket=bucket)
     assert "Status" not in s3.get_bucket_versioning(Bucket=bucket)

@@ -33,6 +33,7 @@ MEANINGS: Final = {
         "anonymous": "anyone may do anything through S3: for tests and trusted networks",
         "simple_keys": "allow key and secret in the headers `x-access-key` and `x-secret-key`",
         "signature_v2": "allow AWS Signature Version 2, which boto3 presigns URLs and forms with by default",
+        "customer_keys_without_tls": "accept SSE-C keys over plain HTTP, as behind a proxy that ends TLS",
         "part_bytes_min": "the minimum size of each part of a multipart upload but the last; AWS has 5 MiB",
     },
     "native": {"anonymous": "anyone may do anything through the native API"},
@@ -49,6 +50,14 @@ MEANINGS: Final = {
     "encryption": {
         "keys[].name": "the name of a master key; of those with the same name, the first encrypts and all decrypt",
         "keys[].secret": "32 random bytes as text, best as `${NAME}`; `auth.cluster_secret` is the last `default` key",
+        "rotation_grace_s": "seconds that a rotation waits for writes in progress ([encryption](encryption.md))",
+        "vault.address": "the URL of Vault, which has the SSE-KMS keys that are not in `keys`",
+        "vault.token": "a token for it, best as `${NAME}`",
+        "vault.token_file": "instead, a file with the token, such as Vault Agent's sink; read for each request",
+        "vault.mount": "the path of the Transit engine",
+        "vault.namespace": "its namespace, if Vault has any",
+        "vault.ca_file": "PEM: the authority that signs its certificate",
+        "vault.timeout_s": "seconds that a request to it may take",
     },
     "archive": {
         "archive_type": "the kind of archive ([`archive.md`](archive.md))",
@@ -150,7 +159,7 @@ _EXAMPLE: Final = {
         ]
     },
     "archive": {"archive_type": "s3", "rules": [{"prefix": "a"}]},
-    "encryption": {"keys": [{}]},
+    "encryption": {"keys": [{}], "vault": {}},
     "tls": _TLS,
     "peer_tls": _TLS,
 }

@@ -50,10 +50,20 @@ class CannedAcl(StrEnum):
     PUBLIC_READ = "public-read"
 
 
+class EncryptionRule(msgspec.Struct, frozen=True, omit_defaults=True):
+    """How new objects are encrypted unless their requests say otherwise, and whether they may use SSE-C."""
+
+    algorithm: Literal["AES256", "aws:kms"] | None = None
+    key_id: str | None = None
+    bucket_key: bool = False
+    blocked: tuple[Literal["NONE", "SSE-C"], ...] = ()
+
+
 class Documents(msgspec.Struct, frozen=True, omit_defaults=True):
     """A bucket's configuration as set by clients. `policy` is the text exactly as it was put, "" for none."""
 
     policy: str = ""
+    encryption: EncryptionRule | None = None
     cors: tuple[CorsRule, ...] = ()
     tags: tuple[Tag, ...] = ()
 

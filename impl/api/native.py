@@ -1,6 +1,6 @@
 """The native API for clients, under /_/api/v1 (docs/native-api.md). Decides answers, renders none."""
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import Mapping
 from datetime import UTC, datetime
 from email.utils import formatdate
 from typing import Final
@@ -9,6 +9,8 @@ import msgspec
 
 from impl.api import arguments, conditions, write_wishes
 from impl.api.deletes import delete_current, mark
+from impl.api.encryption.envelope import envelope_of
+from impl.api.encryption.service import Encryption, default_of
 from impl.api.http.body import BodyStream, WholeBody, require_digest
 from impl.api.http.exchange import Answer, HeaderPairs, Operation, Request, error_answer, json_answer
 from impl.api.http.routes import Route
@@ -111,7 +113,8 @@ class SlotAnswer(msgspec.Struct, frozen=True):
 class NativeApi:
     """The native API of one node. `draining`: the node is about to stop."""
 
-    def __init__(self, node: ObjectNode) -> None:
+    def __init__(self, node: ObjectNode, encryption: Encryption | None = None) -> None:
+        self.encryption = encryption or Encryption.without_keys(node)
         self._node = node
         self.draining = False
 
@@ -149,9 +152,17 @@ class NativeApi:
         if isinstance(body, BodyStream) and body.size_bytes is not None and body.size_bytes <= INLINE_BODY_BYTES_MAX:
             body = await body.read_all(INLINE_BODY_BYTES_MAX)
         content_type = arguments.content_type(request.header(b"content-type"))
-        written = await self._node.put(
-            path, body, condition=condition, write_id=_write_id(request), content_type=content_type
-        )
+        write_id = _write_id(request)
+        if default_of(request.bucket) is None:
+            written = await self._node.put(
+                path, body, condition=condition, write_id=write_id, content_type=content_type
+            )
+        else:
+            source = WholeBody(body) if isinstance(body, bytes) else body
+            stored, sealed = await self.encryption.store_in(request.bucket, path, source, INLINE_BODY_BYTES_MAX)
+            written = await self._node.write(
+                path, stored, condition=condition, write_id=write_id, content_type=content_type, attributes=sealed
+            )
         if written.outcome == "refused" or written.is_id_taken:
             return _refused(request, path, condition, written)
         replayed = written.outcome == "replayed"
@@ -165,7 +176,7 @@ class NativeApi:
         """Write a new version. Its body always goes into parts, as the head holds it next to other versions."""
         body = request.body if isinstance(request.body, BodyStream) else WholeBody(request.body)
         content_type = arguments.content_type(request.header(b"content-type"))
-        stored = await self._node.store(path, body, 0)
+        stored, sealed = await self.encryption.store_in(request.bucket, path, body, 0)
         if (fault := no_room(await self._node.head(path), len(stored.parts), _write_id(request))) is not None:
             raise InvalidArgument(fault)
         written = await self._node.write(
@@ -174,6 +185,7 @@ class NativeApi:
             condition=condition,
             write_id=_write_id(request),
             content_type=content_type,
+            attributes=sealed,
             versioned=True,
         )
         if written.outcome == "refused" or written.is_id_taken:
@@ -283,12 +295,11 @@ class NativeApi:
         status = 200 if span is None else 206
         if request.method == "HEAD" or end == start:
             return Answer(status, about, b"", end - start)
-        if head.body is not None:
+        if head.body is not None and envelope_of(head.attributes) is None:
             body = head.body if span is None else head.body[start:end]
             return Answer(status, about, body, end - start)
-        pieces = self._node.body(path, head, start, end)
-        first = await anext(pieces)
-        return Answer(status, about, _after(first, pieces), end - start)
+        content = await self.encryption.content(path, head)
+        return Answer(status, about, await content.for_answer(start, end), end - start)
 
     async def list(self, request: Request) -> Answer:
         """A page of the objects whose path begins with a prefix."""
@@ -401,15 +412,3 @@ def _item(path: str, head: Head) -> Item:
     moment = datetime.fromtimestamp(head.updated_at_ms / 1000, UTC)
     updated_at = moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
     return Item(path, head.generation, _quoted(head.etag), head.size_bytes, head.deleted, updated_at)
-
-
-async def _after(
-    first: bytes | memoryview, rest: AsyncIterator[bytes | memoryview]
-) -> AsyncIterator[bytes | memoryview]:
-    """Yields `first`, then `rest`. `first` is read in advance, so that an early error still gets a proper status."""
-    try:
-        yield first
-        async for piece in rest:
-            yield piece
-    finally:
-        await rest.aclose()  # type: ignore[attr-defined]  # a generator, like all bodies

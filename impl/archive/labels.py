@@ -14,6 +14,7 @@ from email.header import decode_header
 from typing import Final
 from urllib.parse import quote, unquote
 
+from impl.archive import encrypted
 from impl.archive.bucket import Label
 from impl.archive.face import CONTENT_TYPE, HEADERS, Archived, check_headers, check_metadata
 from impl.errors import InvalidArgument
@@ -32,7 +33,7 @@ RIGHTS: Final = {
     "amberio-tags": ("x-amz-tagging", re.compile(f"{_TAG}(?:&{_TAG}){{0,9}}")),
 }
 """Metadata names for the ACL and the tags, the attributes that hold them, and what these look like."""
-OURS: Final = frozenset((CLUSTER, GENERATION, SHIP, ETAG, *KEPT, *RIGHTS))
+OURS: Final = frozenset((CLUSTER, GENERATION, SHIP, ETAG, encrypted.LABEL, *KEPT, *RIGHTS))
 USER: Final = "x-amz-meta-"
 """The prefix of attributes that are user metadata, as in S3's headers."""
 _ENCODED_WORDS: Final = re.compile(r"=\?[!-~]+\?=(?: +=\?[!-~]+\?=)*")
@@ -46,6 +47,7 @@ def label(head: Head, cluster_id: str, ship: str) -> Label:
     metadata first, starting with the last names.
     """
     metadata = {CLUSTER: cluster_id, GENERATION: str(head.generation), SHIP: ship, ETAG: quote(head.etag or "")}
+    metadata |= encrypted.metadata(head)
     headers: dict[str, str] = {}
     attributes = dict(head.attributes)
     for kept_as, name in KEPT.items():

@@ -293,6 +293,7 @@ def _read_s3(section: Section) -> S3Settings:
         anonymous=section.boolean("anonymous", usual.anonymous),
         domains=domains,
         simple_keys=simple_keys,
+        customer_keys_without_tls=section.boolean("customer_keys_without_tls", usual.customer_keys_without_tls),
         signature_v2=section.boolean("signature_v2", usual.signature_v2),
         part_bytes_min=section.integer("part_bytes_min", PART_BYTES_MIN, low=1, high=PART_BYTES_MIN),
     )

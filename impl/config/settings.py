@@ -154,6 +154,7 @@ class S3Settings(msgspec.Struct, frozen=True):
     simple_keys: bool = False
     signature_v2: bool = True
     part_bytes_min: int = PART_BYTES_MIN
+    customer_keys_without_tls: bool = False
 
 
 class Settings(msgspec.Struct, frozen=True):

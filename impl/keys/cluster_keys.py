@@ -3,13 +3,16 @@
 Keys come from each node's configuration and are never stored. The canary is a register with the ids of all keys in use:
 a key is recorded there before it seals anything. So a node can tell that it has a wrong key, or lacks one, before a
 client does; and it then seals nothing, as the other nodes might be unable to open it.
+Spec: KeyRotation.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Collection
 from typing import Final, Protocol
 
+import msgspec
+
 from impl.errors import KeyUnavailable, Overloaded
-from impl.keys.master import MasterKey, MasterKeys
+from impl.keys.master import SEALED, MasterKey, MasterKeys
 from impl.keys.settings import DEFAULT_KEY
 from impl.model import CONTROL_START, Attributes, Head, Stored
 from impl.protocol.change import Condition
@@ -42,6 +45,20 @@ class Registers(Protocol):
     ) -> Written: ...
 
 
+class Use(msgspec.Struct, frozen=True):
+    """The canary's record of a key. `retiring` is the canary's generation when its rotation began, or 0."""
+
+    name: str
+    retiring: int = 0
+
+
+class Canary(msgspec.Struct, frozen=True):
+    """The keys in use, by id, as of a generation of the register."""
+
+    generation: int
+    uses: dict[str, Use]
+
+
 class ClusterKeys:
     """The master keys of one node, checked against those that the cluster uses."""
 
@@ -64,36 +81,60 @@ class ClusterKeys:
         """The secret. Raises KeyUnavailable; BadSeal if the text was altered, or sealed with another context."""
         return self.keys.open(sealed, context)
 
+    async def resealed(self, text: str) -> str:
+        """The text, with each sealed secret in it under the current version of its key. Raises as `seal`, `open` do."""
+        for found in SEALED.finditer(text):
+            old = self.keys.key_of(found[0])
+            if (new := await self.sealing_key(old.name)) is not old:
+                text = text.replace(found[0], new.encrypt(old.decrypt(found[0])))
+        return text
+
     async def sealing_key(self, name: str) -> MasterKey:
-        """The current version of a key, once the canary has it. Raises KeyUnavailable."""
+        """The current version of a key, once the canary has it (spec: Record, Seal). Raises KeyUnavailable."""
         if (key := self.keys.current.get(name)) is None:
             raise KeyUnavailable(f"this node has no master key named {name!r}; add it to encryption.keys")
-        for _ in range(TRIES_MAX):
-            generation, in_use = await self._read()
-            self._require({key_id: other for key_id, other in in_use.items() if other == name})
-            if key.key_id in in_use or await self._write(generation, in_use | {key.key_id: name}):
-                return key
-        raise Overloaded("the list of master keys in use keeps changing; try again")
 
-    def _require(self, in_use: Mapping[str, str]) -> None:
-        if missing := [f"{name} ({key_id})" for key_id, name in in_use.items() if key_id not in self.keys.by_id]:
+        def record(canary: Canary) -> dict[str, Use]:
+            self.require(canary, (name,))
+            if canary.uses.get(key.key_id, Use(name)).retiring:
+                raise KeyUnavailable(
+                    f"the master key {key.key_id} is being retired; put the new one first on this node"
+                )
+            return canary.uses | {key.key_id: Use(name)}
+
+        await self.change_canary(record)
+        return key
+
+    def require(self, canary: Canary, names: Collection[str]) -> None:
+        """Raises KeyUnavailable unless this node has every version in use of the keys with these names."""
+        lacked = {key_id: use.name for key_id, use in canary.uses.items() if key_id not in self.keys.by_id}
+        if missing := [f"{name} ({key_id})" for key_id, name in lacked.items() if name in names]:
             raise KeyUnavailable(
                 f"the cluster uses master keys that this node lacks: {', '.join(missing)}; add them to "
                 "encryption.keys, and if auth.cluster_secret was changed, add the former one"
             )
 
-    async def _read(self) -> tuple[int, dict[str, str]]:
-        """The canary's generation, and the names of the keys in use by id."""
+    async def canary(self) -> Canary:
+        """Read the canary."""
         head = await self._node.head(CANARY)
-        return (0, {}) if head is None else (head.generation, dict(head.attributes))
+        if head is None:
+            return Canary(0, {})
+        return Canary(head.generation, msgspec.json.decode(head.body or b"{}", type=dict[str, Use]))
 
-    async def _write(self, generation: int, in_use: Mapping[str, str]) -> bool:
-        written = await self._node.write(
-            CANARY,
-            Stored(b"", (), 0, f"canary-{generation + 1}"),
-            condition=Condition("generation_is", generation=generation),
-            write_id=None,
-            content_type="",
-            attributes=tuple(in_use.items()),
-        )
-        return written.outcome != "refused"
+    async def change_canary(self, edit: Callable[[Canary], dict[str, Use]]) -> None:
+        """Change the canary atomically; nothing is written if it stays the same. Raises Overloaded."""
+        for _ in range(TRIES_MAX):
+            canary = await self.canary()
+            if (uses := edit(canary)) == canary.uses:
+                return
+            body = msgspec.json.encode(uses)
+            written = await self._node.write(
+                CANARY,
+                Stored(body, (), len(body), f"canary-{canary.generation + 1}"),
+                condition=Condition("generation_is", generation=canary.generation),
+                write_id=None,
+                content_type="application/json",
+            )
+            if written.outcome != "refused":
+                return
+        raise Overloaded("the list of master keys in use keeps changing; try again")

@@ -253,7 +253,7 @@ class Node:
         Returns the new generation, or None if another write came first.
         """
         slot, group = self._locate(path)
-        body = _Pieces(self.body(path, head, 0, head.size_bytes), head.size_bytes)
+        body = _Pieces(self.body(path, head, 0, head.stored_bytes), head.stored_bytes)
         stored = await self._uploads.store(body, slot, group)  # whatever waits for the archive: a delete may need it
         change = Change(
             operation="put",
@@ -277,7 +277,7 @@ class Node:
         if head is None or head.deleted:
             raise NeverWritten(f"{path!r} was never written, or is deleted")
         if head.parts:
-            await self.store(path, _Pieces(self.body(path, head, 0, head.size_bytes), head.size_bytes))
+            await self.store(path, _Pieces(self.body(path, head, 0, head.stored_bytes), head.stored_bytes))
         elif head.is_imported:
             await self._write_anew(path, head)
         return head.size_bytes

@@ -26,6 +26,7 @@ from impl.access.keys_file import LOOKS_EVERY_S, KeysFile
 from impl.access.keys_file import read as read_keys
 from impl.access.settings import anonymous_access
 from impl.api.archive import ArchiveApi
+from impl.api.encryption.service import Encryption
 from impl.api.guard import Guard
 from impl.api.http.edge import Edge, refusal_in_json
 from impl.api.http.limits import HttpLimits
@@ -55,6 +56,7 @@ from impl.errors import AmberioError, ConfigError, InternalError
 from impl.host.freed_memory import FreedMemory
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import MasterKeys, configured
+from impl.keys.vault import Vault
 from impl.node.archiving.importer import no_bucket
 from impl.node.life.opening import Doors
 from impl.node.life.running import Running
@@ -180,9 +182,11 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
     try:
         cluster_keys = ClusterKeys(node.node, _master_keys(settings))
         reloads.register("master keys", _master_keys, cluster_keys.take_over, covers=("encryption.keys",))
-        api = NativeApi(node.node)
+        vault = None if settings.encryption.vault is None else Vault(settings.encryption.vault)
+        encryption = Encryption(node.node, cluster_keys, RealRandom(), vault)
+        api = NativeApi(node.node, encryption)
         verifier = Verifier(keys.ring, settings.s3.region, settings.s3.simple_keys, settings.s3.signature_v2)
-        s3 = S3Api(node.node, settings.s3, verifier, RealClock())
+        s3 = S3Api(node.node, settings.s3, verifier, RealClock(), encryption=encryption)
         guard = Guard(node.node, verifier, RealClock(), settings.native, settings.monitoring, s3.bucket_guard)
         apis = ClientApis(api, s3 if settings.s3.enabled else None, guard, administration())
         listener, *for_nodes = await _listen(start, node, apis, reloads, direct)
@@ -296,7 +300,10 @@ def all_routes(
 
     `integration/test_strangers.py` requests each of them without the right to.
     """
-    ownership, iceberg = OwnershipApi(node.node, apis.guard.keys, RealClock()), IcebergApi(node.node)
+    ownership, iceberg = (
+        OwnershipApi(node.node, apis.guard.keys, RealClock()),
+        IcebergApi(node.node, apis.native.encryption),
+    )
     for_clients = (*apis.native.routes(), *ownership.routes(), *iceberg.routes(), metrics_route(collectors))
     for_clients += tuple(apis.admin)
     if node.tiering is not None:

@@ -9,6 +9,7 @@ import re
 from typing import Final, NamedTuple
 
 from impl.api import arguments
+from impl.api.encryption.service import Encryption
 from impl.api.http.exchange import Answer, Handler, Operation, Request, RightOf, json_answer
 from impl.api.http.routes import Route
 from impl.api.iceberg.commits import Commits
@@ -41,8 +42,8 @@ class Row(NamedTuple):
 class IcebergApi:
     """The catalog operations of one node."""
 
-    def __init__(self, node: ObjectNode) -> None:
-        namespaces, files = Namespaces(node), Files(node)
+    def __init__(self, node: ObjectNode, encryption: Encryption) -> None:
+        namespaces, files = Namespaces(node), Files(node, encryption)
         of_namespaces, commits = NamespaceOperations(namespaces), Commits(namespaces, files)
         of_tables = TableOperations(namespaces, files)
         reads, writes, deletes = on_names("s3:GetObject"), on_names("s3:PutObject"), on_names("s3:DeleteObject")

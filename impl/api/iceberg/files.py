@@ -8,12 +8,15 @@ import msgspec
 from impl.access import bucket as registers
 from impl.access.bucket import Bucket
 from impl.api.deletes import delete_current
+from impl.api.encryption.service import Encryption
+from impl.api.http.body import WholeBody
 from impl.api.http.exchange import Answer, json_answer
 from impl.api.iceberg import requests
 from impl.api.iceberg.errors import CatalogError, NotInstalled
-from impl.api.iceberg.namespaces import content, write
+from impl.api.iceberg.namespaces import JSON_TYPE
 from impl.api.node_face import ObjectNode
 from impl.errors import NeverWritten
+from impl.model import INLINE_BODY_BYTES_MAX
 from impl.protocol.change import NO_CONDITION, Condition
 
 METADATA_BYTES_MAX: Final = 64 * 1024 * 1024
@@ -32,13 +35,18 @@ def tables() -> ModuleType:
 class Files:
     """Reads, writes and deletes the files of tables."""
 
-    def __init__(self, node: ObjectNode) -> None:
+    def __init__(self, node: ObjectNode, encryption: Encryption) -> None:
         self._node = node
+        self._encryption = encryption
 
     async def keep(self, bucket: str, metadata: bytes, before: str | None) -> str:
         """Write metadata that follows what is at `before`, and return its location."""
         place: str = tables().next_location(metadata, before)
-        await write(self._node, requests.object_path(bucket, place), metadata, Condition("absent"), None)
+        path, found = requests.object_path(bucket, place), await self._bucket(bucket)
+        stored, sealed = await self._encryption.store_in(found, path, WholeBody(metadata), INLINE_BODY_BYTES_MAX)
+        await self._node.write(
+            path, stored, condition=Condition("absent"), write_id=None, content_type=JSON_TYPE, attributes=sealed
+        )
         return place
 
     async def metadata(self, bucket: str, place: str) -> bytes:
@@ -49,14 +57,12 @@ class Files:
             raise NeverWritten(f"the metadata {place} is not in the bucket")
         if head.size_bytes > METADATA_BYTES_MAX:
             raise CatalogError(f"{place} has {head.size_bytes} bytes; metadata has at most {METADATA_BYTES_MAX}")
-        return await content(self._node, path, head)
+        return await (await self._encryption.content(path, head)).read(0, head.size_bytes)
 
     async def purge(self, bucket: Bucket | None, name: str, location: str) -> None:
         """Delete all files below a location. `bucket` is None for a root key, which need not own any."""
         start = f"{requests.object_path(name, location)}/"
-        if bucket is None:
-            head = await self._node.head(registers.path_of(name))
-            bucket = registers.of_head(name, head) if head is not None and not head.deleted else None
+        bucket = bucket or await self._bucket(name)
         after: str | None = None
         while True:
             page = await self._node.list(start, PAGE, after, False)
@@ -68,6 +74,10 @@ class Files:
             after = page.next_after
             if after is None:
                 return
+
+    async def _bucket(self, name: str) -> Bucket | None:
+        head = await self._node.head(registers.path_of(name))
+        return registers.of_head(name, head) if head is not None and not head.deleted else None
 
 
 def table_answer(place: str | None, metadata: bytes) -> Answer:

@@ -10,6 +10,7 @@ import structlog
 
 from impl.access.auth import Verified, Verifier
 from impl.access.credentials import KeyRing
+from impl.api.encryption.service import Encryption
 from impl.api.http.exchange import Answer, Operation, Request, error_answer
 from impl.api.http.routes import Route
 from impl.api.node_face import ObjectNode
@@ -18,6 +19,7 @@ from impl.api.s3.bucket.bucket_guard import BucketGuard
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.bucket.cross_origin import CrossOrigin
 from impl.api.s3.call import Call, query_arguments, xml_answer
+from impl.api.s3.object.object_keys import ObjectKeys
 from impl.api.s3.object.objects import PUT_BYTES_MAX
 from impl.api.s3.operations import Handlers
 from impl.api.s3.routing import operation_of
@@ -50,6 +52,8 @@ class S3Api:
         settings: S3Settings,
         verifier: Verifier | None,
         clock: Clock,
+        *,
+        encryption: Encryption | None = None,
     ) -> None:
         self._node = node
         self._settings = settings
@@ -58,7 +62,8 @@ class S3Api:
         self._buckets = Buckets(node, clock, settings.region, self._verifier.keys)
         self._cross_origin = CrossOrigin(self._buckets, settings.domains)
         self._access = Access(self._buckets, clock, settings.anonymous)
-        self._handlers = Handlers(node, self._buckets, clock, settings.part_bytes_min)
+        self._keys = ObjectKeys(encryption or Encryption.without_keys(node), settings.customer_keys_without_tls)
+        self._handlers = Handlers(node, self._buckets, clock, settings.part_bytes_min, self._keys)
 
     def routes(self) -> tuple[Route, ...]:
         """The S3 route: all paths that no other API serves, and every path on a host that names a bucket.
@@ -166,7 +171,7 @@ class S3Api:
         if not admitted.public_only:
             return self._handlers
         node = public_only(self._node, admitted.public_only)
-        return Handlers(node, self._buckets, self._clock, self._settings.part_bytes_min)
+        return Handlers(node, self._buckets, self._clock, self._settings.part_bytes_min, self._keys)
 
 
 def _answers_instead_of_continue(request: Request) -> bool:

@@ -13,6 +13,7 @@ from impl.access.auth import Verified
 from impl.access.authorizer import Authorizer
 from impl.access.bucket import Bucket
 from impl.access.credentials import canonical_user_id
+from impl.api.encryption.envelope import DataKey
 from impl.api.http.exchange import Answer, HeaderPairs, Request
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, declared_by, is_about_checksum
@@ -46,6 +47,8 @@ class Call(msgspec.Struct, frozen=True):
     may_all: bool = False
     form: FormUpload | None = None
     source: Authorizer | None = None
+    data_key: DataKey | None = None
+    """Encrypts what the request writes (`object/object_keys.py`)."""
 
     @property
     def found(self) -> Bucket:

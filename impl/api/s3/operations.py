@@ -20,16 +20,16 @@ from impl.api.s3.object.amendments import Amendments
 from impl.api.s3.object.deletes import Deletes
 from impl.api.s3.object.multipart import Multipart
 from impl.api.s3.object.object_attributes import ObjectAttributes
+from impl.api.s3.object.object_keys import ObjectKeys
 from impl.api.s3.object.objects import Objects
 from impl.api.s3.object.posts import Posts
-from impl.api.s3.wire import errors, xml
+from impl.api.s3.wire import errors, sse, xml
 from impl.api.s3.wire.errors import S3Error
 from impl.api.s3.wishes import (
     APPENDING,
-    CUSTOMER_KEYS,
     DIRECTORY_BUCKETS,
     DISPLAYED,
-    ENCRYPTION,
+    ENCRYPTION_OF_READS,
     GOVERNANCE,
     GRANTEE,
     GRANTS,
@@ -47,7 +47,6 @@ from impl.api.s3.wishes import (
     OWNERSHIP,
     PAYER,
     RESTORED,
-    SOURCE_KEYS,
     Inputs,
     Wishes,
 )
@@ -59,11 +58,11 @@ Handle = Callable[[Call], Awaitable[Answer]]
 class Handlers:
     """The handlers of all operations, on one node."""
 
-    def __init__(self, node: ObjectNode, buckets: Buckets, clock: Clock, part_bytes_min: int) -> None:
+    def __init__(self, node: ObjectNode, buckets: Buckets, clock: Clock, part_bytes_min: int, keys: ObjectKeys) -> None:
         self.buckets = buckets
         self.configuration = Configuration(node, buckets, clock)
         self.lists = Lists(node)
-        self.objects = Objects(node, buckets)
+        self.objects = Objects(node, buckets, keys)
         self.attributes = ObjectAttributes(self.objects)
         self.deletes = Deletes(node, buckets)
         self.amendments = Amendments(node, buckets, self.objects)
@@ -124,18 +123,20 @@ def _nothing_set(root: str) -> Callable[[Handlers], Handle]:
 
 _STORED: Final = (
     "cache-control content-disposition content-encoding content-language content-type expires x-amz-meta-* x-amz-acl "
-    "x-amz-storage-class x-amz-tagging x-amz-website-redirect-location"
+    "x-amz-storage-class x-amz-tagging x-amz-website-redirect-location " + " ".join(sse.OF_WRITES)
 )
 """Headers that are stored with an object and returned with it."""
 _PAGE: Final = "?prefix ?delimiter ?encoding-type"
+_KEY: Final = " ".join(sse.CUSTOMER)
 _READ: Final = (
     "if-match if-none-match if-modified-since if-unmodified-since if-range range ?versionId ?partNumber "
     "x-amz-checksum-mode ?response-cache-control ?response-content-disposition ?response-content-encoding "
-    "?response-content-language ?response-content-type ?response-expires"
+    f"?response-content-language ?response-content-type ?response-expires {_KEY}"
 )
 _SOURCE: Final = (
     "x-amz-copy-source x-amz-copy-source-if-match x-amz-copy-source-if-none-match "
-    "x-amz-copy-source-if-modified-since x-amz-copy-source-if-unmodified-since x-amz-source-expected-bucket-owner"
+    "x-amz-copy-source-if-modified-since x-amz-copy-source-if-unmodified-since x-amz-source-expected-bucket-owner "
+    + " ".join(sse.SOURCE)
 )
 _ACL: Final = f"x-amz-acl Owner/ID AccessControlList/Grant/Permission {GRANTEE}ID {GRANTEE}URI"
 _TAGS: Final = "TagSet/Tag/Key TagSet/Tag/Value"
@@ -285,14 +286,21 @@ ROWS: Final = (
         needs="s3:GetReplicationConfiguration",
     ),
     # -- objects
-    _row("GetObject", "GET object", lambda on: on.objects.get, _READ, refuses=(CUSTOMER_KEYS,)),
-    _row("HeadObject", "HEAD object", lambda on: on.objects.get, _READ, refuses=(CUSTOMER_KEYS,), needs="s3:GetObject"),
+    _row("GetObject", "GET object", lambda on: on.objects.get, _READ, refuses=(ENCRYPTION_OF_READS,)),
+    _row(
+        "HeadObject",
+        "HEAD object",
+        lambda on: on.objects.get,
+        _READ,
+        refuses=(ENCRYPTION_OF_READS,),
+        needs="s3:GetObject",
+    ),
     _row(
         "PutObject",
         "PUT object",
         lambda on: on.objects.put,
         f"body content-length if-match if-none-match {_STORED}",
-        refuses=(APPENDING, CUSTOMER_KEYS, ENCRYPTION, LOCKS, GRANTS, OTHER_CHECKSUMS),
+        refuses=(APPENDING, LOCKS, GRANTS, OTHER_CHECKSUMS),
     ),
     _row(
         "CopyObject",
@@ -301,7 +309,7 @@ ROWS: Final = (
         f"if-match if-none-match {_STORED} {_SOURCE} x-amz-checksum-algorithm x-amz-metadata-directive "
         "x-amz-tagging-directive",
         (NO_ANNOTATIONS,),
-        (CUSTOMER_KEYS, SOURCE_KEYS, ENCRYPTION, LOCKS, GRANTS),
+        (LOCKS, GRANTS),
         given="x-amz-copy-source",
         needs="s3:PutObject",
     ),
@@ -310,7 +318,7 @@ ROWS: Final = (
         "POST bucket",
         lambda on: on.posts.post,
         f"body {_STORED}",
-        refuses=(ENCRYPTION, LOCKS, GRANTS),
+        refuses=(LOCKS, GRANTS),
         needs="s3:PutObject",
     ),
     _row(
@@ -325,8 +333,7 @@ ROWS: Final = (
         "GetObjectAttributes",
         "GET object attributes",
         lambda on: on.attributes.get,
-        "?versionId x-amz-object-attributes x-amz-max-parts x-amz-part-number-marker",
-        refuses=(CUSTOMER_KEYS,),
+        f"?versionId x-amz-object-attributes x-amz-max-parts x-amz-part-number-marker {_KEY}",
     ),
     _row("GetObjectAcl", "GET object acl", lambda on: on.amendments.acl, "?versionId"),
     _row(
@@ -346,23 +353,22 @@ ROWS: Final = (
         "POST object uploads",
         lambda on: on.multipart.create,
         f"{_STORED} x-amz-checksum-algorithm x-amz-checksum-type",
-        refuses=(CUSTOMER_KEYS, ENCRYPTION, LOCKS, GRANTS),
+        refuses=(LOCKS, GRANTS),
         needs="s3:PutObject",
     ),
     _row(
         "UploadPart",
         "PUT object uploadId",
         lambda on: on.multipart.upload_part,
-        "body content-length ?partNumber ?uploadId",
-        refuses=(CUSTOMER_KEYS, OTHER_CHECKSUMS),
+        f"body content-length ?partNumber ?uploadId {_KEY}",
+        refuses=(OTHER_CHECKSUMS,),
         needs="s3:PutObject",
     ),
     _row(
         "UploadPartCopy",
         "PUT object uploadId",
         lambda on: on.multipart.copy_part,
-        f"?partNumber ?uploadId {_SOURCE} x-amz-copy-source-range",
-        refuses=(CUSTOMER_KEYS, SOURCE_KEYS),
+        f"?partNumber ?uploadId {_SOURCE} x-amz-copy-source-range {_KEY}",
         given="x-amz-copy-source",
         needs="s3:PutObject",
     ),
@@ -370,16 +376,15 @@ ROWS: Final = (
         "CompleteMultipartUpload",
         "POST object uploadId",
         lambda on: on.multipart.complete,
-        f"{_PART} ?uploadId x-amz-checksum-type x-amz-mp-object-size if-match if-none-match",
-        refuses=(CUSTOMER_KEYS, OTHER_CHECKSUMS, OTHER_PART_CHECKSUMS),
+        f"{_PART} ?uploadId x-amz-checksum-type x-amz-mp-object-size if-match if-none-match {_KEY}",
+        refuses=(OTHER_CHECKSUMS, OTHER_PART_CHECKSUMS),
         needs="s3:PutObject",
     ),
     _row(
         "ListParts",
         "GET object uploadId",
         lambda on: on.multipart.list_parts,
-        "?max-parts ?part-number-marker ?uploadId",
-        refuses=(CUSTOMER_KEYS,),
+        f"?max-parts ?part-number-marker ?uploadId {_KEY}",
         needs="s3:ListMultipartUploadParts",
     ),
     _row(

@@ -13,7 +13,13 @@ from typing import Final
 
 import msgspec
 
-from impl.api.s3.wire.errors import AccessControlListNotSupported, InvalidRequest, NotImplementedByS3, S3Error
+from impl.api.s3.wire.errors import (
+    AccessControlListNotSupported,
+    InvalidArgument,
+    InvalidRequest,
+    NotImplementedByS3,
+    S3Error,
+)
 from impl.api.s3.wire.metadata import header_text
 
 
@@ -52,19 +58,8 @@ DISPLAYED: Final = Wishes(
     ("Owner/DisplayName", *_named(GRANTEE, "DisplayName xsi:type")), "an ID or URI alone says who is meant"
 )
 
-_KEY: Final = "algorithm key key-md5"
-CUSTOMER_KEYS: Final = Wishes(
-    _named("x-amz-server-side-encryption-customer-", _KEY), "objects are not encrypted with keys of clients"
-)
-SOURCE_KEYS: Final = Wishes(
-    _named("x-amz-copy-source-server-side-encryption-customer-", _KEY), "objects are not encrypted with keys of clients"
-)
-ENCRYPTION: Final = Wishes(
-    (
-        "x-amz-server-side-encryption",
-        *_named("x-amz-server-side-encryption-", "aws-kms-key-id context bucket-key-enabled"),
-    ),
-    "objects are not encrypted at rest",
+ENCRYPTION_OF_READS: Final = Wishes(
+    ("x-amz-server-side-encryption",), "only a write can choose how an object is encrypted", InvalidArgument
 )
 LOCKS: Final = Wishes(
     _named(

@@ -15,6 +15,7 @@ from impl.access.auth import Verifier
 from impl.access.credentials import KeyRing
 from impl.access.policy import AccessRequest, Decision, Policy
 from impl.access.settings import MonitoringSettings, NativeSettings
+from impl.api.encryption.service import Encryption
 from impl.api.guard import Guard
 from impl.api.http.body import BodyStream
 from impl.api.http.exchange import Request, answer_to
@@ -112,7 +113,9 @@ def test_other_requests_get_their_turn_while_a_policy_is_compared_with_many_tabl
         request = Request("POST", f"{ICEBERG}/v1/lake/transactions/commit", "", {}, "r")
         request.body, request.may = json.dumps({"table-changes": changes}).encode(), may
         node = NodeDouble()
-        committing = asyncio.create_task(Commits(Namespaces(node), Files(node)).commit_transaction(request))
+        committing = asyncio.create_task(
+            Commits(Namespaces(node), Files(node, Encryption.without_keys(node))).commit_transaction(request)
+        )
         seen = [0]
         while not committing.done():
             await asyncio.sleep(0)

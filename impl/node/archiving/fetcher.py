@@ -16,7 +16,7 @@ from prometheus_client.registry import Collector
 
 from impl import metrics
 from impl.errors import AmberioError, ArchiveCorrupted, BadBytes, NeverWritten, NotInArchive, RangeNotSatisfiable
-from impl.model import PART_BYTES, SYSTEM_START, Head, PartRef
+from impl.model import ARCHIVED_ETAG, PART_BYTES, SYSTEM_START, Head, PartRef
 from impl.node.archiving.tier import Tier
 from impl.node.request.uploads import Source
 from impl.storage.face import ImportedParts
@@ -61,18 +61,20 @@ class Fetcher(Collector):
         """The bytes [start, end) of an imported body. Raises ArchiveChanged if the archive now holds another one."""
         for number in range(start // PART_BYTES, -(-end // PART_BYTES)):
             first = number * PART_BYTES
-            window = await self._once((path, f"{head.etag} {number}"), self._window, path, slot, head, number)
+            window = await self._once(
+                (path, f"{_archived_etag(head)} {number}"), self._window, path, slot, head, number
+            )
             yield memoryview(window)[max(start - first, 0) : end - first]
 
     async def _window(self, path: str, slot: int, head: Head, number: int) -> bytes:
         """One window of an imported body, from this disk if it is cached."""
-        etag = head.etag or ""
+        etag = _archived_etag(head)
         digest = await self._store.imported_part(path, etag, number)
         if digest is not None:
             with contextlib.suppress(NeverWritten, BadBytes):
                 return await self._kept.get(slot, digest)
         first = number * PART_BYTES
-        last = min(first + PART_BYTES, head.size_bytes)
+        last = min(first + PART_BYTES, head.stored_bytes)
         fetched = await self._archive.get(self._settings.key_of(path), first, last, if_match=etag)
         chunks = [chunk async for chunk in fetched.chunks]
         self._parts += 1
@@ -127,3 +129,7 @@ class Fetcher(Collector):
         self._parts += 1
         self._size_bytes += ref.size_bytes
         return b"".join(chunks)
+
+
+def _archived_etag(head: Head) -> str:
+    return dict(head.attributes).get(ARCHIVED_ETAG, head.etag or "")

@@ -12,7 +12,7 @@ from typing import Final, Protocol
 import msgspec
 import structlog
 
-from impl.archive import labels
+from impl.archive import encrypted, labels
 from impl.archive.face import Archived, Listed
 from impl.archive.settings import ScanSettings
 from impl.background import BackgroundTask
@@ -215,15 +215,16 @@ class Importer:
         bucket, slash, _ = path.partition("/")
         if slash:
             await self._is_bucket(bucket)
+        seen = await encrypted.imported(self._archive, self._settings.key_of(path), about)
         change = Change(
             operation="put",
             write_id=f"import-{about.etag}",
             condition=NEVER_WRITTEN,
-            etag=about.etag,
-            size_bytes=about.size_bytes,
+            etag=seen.etag,
+            size_bytes=seen.size_bytes,
             content_type=about.content_type,
             updated_at_ms=about.modified_at_ms,
-            attributes=labels.attributes(about),
+            attributes=(*labels.attributes(about), *seen.attributes),
             is_imported=True,
         )
         await self._coordinator.run(path, change)

@@ -14,7 +14,7 @@ from typing import Final, Literal
 import msgspec
 import structlog
 
-from impl.archive import labels
+from impl.archive import encrypted, labels
 from impl.archive.settings import too_long
 from impl.cluster.peers import Peers
 from impl.doors import Clock
@@ -263,14 +263,15 @@ class Shipper:
 
     async def _put(self, path: str, head: Head, seen: Seen, ship: str) -> None:
         label = labels.label(head, self._cluster_id, ship)
+        trailer = encrypted.trailer(head)
         async with contextlib.aclosing(self._parts(path, head)) as parts:  # they hold memory, also if the put fails
             await self._archive.put(
                 self._settings.key_of(path),
-                head.body if head.body is not None else parts,
+                head.body + trailer if head.body is not None else parts,
                 content_type=label.content_type,
                 metadata=label.metadata,
                 headers=label.headers,
-                size_bytes=head.size_bytes,
+                size_bytes=head.stored_bytes + len(trailer),
                 if_match=seen.etag,
                 if_absent=not seen.is_present,
             )
@@ -278,9 +279,11 @@ class Shipper:
     async def _parts(self, path: str, head: Head) -> AsyncGenerator[bytes, None]:
         slot, group = self._locate(path)
         source = self._fetcher.source(path, head)  # an amended head is shipped again, and its parts may be evicted
-        async with contextlib.aclosing(self._uploads.read(slot, group, head, 0, head.size_bytes, source)) as pieces:
+        async with contextlib.aclosing(self._uploads.read(slot, group, head, 0, head.stored_bytes, source)) as pieces:
             async for piece in pieces:
                 yield bytes(piece)
+        if trailer := encrypted.trailer(head):
+            yield trailer
 
     async def _confirm(self, path: str, generation: int, by: Literal["ship", "look"], event: str) -> Shipped:
         """Record, here and on the other replicas, that the archive holds a generation."""

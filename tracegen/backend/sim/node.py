@@ -13,6 +13,7 @@ from typing import Any, Final, Literal, TypeVar
 import structlog
 
 from impl.api.archive import ArchiveApi
+from impl.api.encryption.service import Encryption
 from impl.api.http.exchange import Answer, Operation, Request, answer_to
 from impl.api.http.routes import HotRoutes, Route
 from impl.api.native import NativeApi
@@ -25,6 +26,8 @@ from impl.archive.settings import ArchiveSettings
 from impl.cluster.registry.embedded import Cluster as ClusterTable
 from impl.config.settings import Settings
 from impl.errors import AmberioError
+from impl.keys.cluster_keys import ClusterKeys
+from impl.keys.master import configured
 from impl.node.life.birth import Uninitialised
 from impl.node.life.opening import Doors
 from impl.node.life.running import Running
@@ -209,8 +212,10 @@ class SimNode:
         now.running = running
         now.marks = Inside(running).marks_on_disk
         self.check_marks()
-        now.api = NativeApi(running.node)
-        s3 = S3Api(running.node, self._settings.s3, None, self.clock)
+        keys = ClusterKeys(running.node, configured(self._settings.encryption, self._settings.auth.cluster_secret))
+        encryption = Encryption(running.node, keys, self._random)
+        now.api = NativeApi(running.node, encryption)
+        s3 = S3Api(running.node, self._settings.s3, None, self.clock, encryption=encryption)
         of_archive = ArchiveApi(running.node, running.tiering).routes() if running.tiering is not None else ()
         now.all_routes = (*now.api.routes(), *of_archive, *s3.routes())
         now.routes = HotRoutes(now.all_routes)

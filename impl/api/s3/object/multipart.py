@@ -18,6 +18,7 @@ from impl.api.s3 import documents, versions
 from impl.api.s3.bucket import listing
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.call import Call, number_argument, once_written, owner_of, write_id_of, xml_answer
+from impl.api.s3.object.object_keys import encryption_headers, headers_of_envelope
 from impl.api.s3.object.objects import PARTS_MAX, PUT_BYTES_MAX, Objects, refuse, write_condition
 from impl.api.s3.object.upload_registers import (
     UploadRegisters,
@@ -43,7 +44,7 @@ from impl.api.s3.wire.errors import (
 )
 from impl.api.s3.wire.shapes import CompletePart
 from impl.doors import Clock
-from impl.model import UPLOAD_PARTS_START, Head, PartRef, Stored
+from impl.model import UPLOAD_PARTS_START, Attributes, Head, PartRef, Stored
 from impl.protocol.change import NO_CONDITION, Condition
 
 OBJECT_BYTES_MAX: Final = 5 * 1024**4
@@ -71,6 +72,7 @@ class Multipart:
         self.registers = UploadRegisters(node)
         self._buckets = buckets
         self._objects = objects
+        self._keys = objects.keys
         self._clock = clock
         self._part_bytes_min = part_bytes_min
 
@@ -84,6 +86,8 @@ class Multipart:
         upload_id = id_start(bucket.creation_id) + hashlib.sha256(seed.encode()).hexdigest()[:32]
         attributes += ((_OWNER, call.verified.identity.owner),)
         attributes += upload_checksums.of_kind(kind)
+        if (key := (await self._keys.for_write(call)).data_key) is not None:
+            attributes += key.envelope.attributes
         await self._node.write(
             upload_path(call.bucket, call.key, upload_id),
             Stored(b"", (), 0, upload_id),
@@ -102,7 +106,8 @@ class Multipart:
             if kind is None
             else (("x-amz-checksum-algorithm", kind[0].value), (metadata.CHECKSUM_TYPE, kind[1].value))
         )
-        return xml_answer(xml.new_upload(shapes.NewUpload(call.bucket, call.key, upload_id)), headers)
+        document = xml.new_upload(shapes.NewUpload(call.bucket, call.key, upload_id))
+        return xml_answer(document, headers + encryption_headers(call, key))
 
     def _owner(self, upload: Head) -> shapes.Owner:
         return owner_of(self._buckets.account_of(dict(upload.attributes)[_OWNER]))
@@ -110,26 +115,29 @@ class Multipart:
     async def upload_part(self, call: Call) -> Answer:
         """UploadPart."""
         number = _part_number(call)
-        kind = upload_checksums.kind_of(await self._upload(call))
+        upload = await self._upload(call)
+        kind, call = upload_checksums.kind_of(upload), await self._keys.for_part(call, upload)
         body = call.body(also=kind.algorithm)
         upload_checksums.check_declared(kind, body.declared)
         body.check_size(PUT_BYTES_MAX)
         stored = await self._store(call, number, body)
-        headers = metadata.of_checksum(body.checksum)[:1]
+        headers = metadata.of_checksum(body.checksum)[:1] + encryption_headers(call, call.data_key)
         return Answer(200, (("ETag", f'"{stored.etag}"'), *headers))
 
     async def copy_part(self, call: Call) -> Answer:
         """UploadPartCopy."""
         number = _part_number(call)
-        kind = upload_checksums.kind_of(await self._upload(call))
+        upload = await self._upload(call)
+        kind, call = upload_checksums.kind_of(upload), await self._keys.for_part(call, upload)
         body = await self._copied(call, kind.algorithm)
         stored = await self._store(call, number, body)
-        return xml_answer(xml.copied_part(shapes.Copied(self._clock.now_ms(), stored.etag, body.checksum)))
+        copied = shapes.Copied(self._clock.now_ms(), stored.etag, body.checksum)
+        return xml_answer(xml.copied_part(copied), encryption_headers(call, call.data_key))
 
     async def _store(self, call: Call, number: int, body: CheckedBody) -> Stored:
         upload_id = call.arguments["uploadId"]
-        stored = await self._node.store(call.path, body, 0)
-        stored = msgspec.structs.replace(stored, etag=body.md5)
+        stored = await self._keys.encryption.store(call.path, body, call.data_key, 0, number)
+        stored = msgspec.structs.replace(stored, etag=call.data_key.etag(body.md5) if call.data_key else body.md5)
         await self._node.write(
             part_path(upload_id, number),
             stored,
@@ -146,7 +154,8 @@ class Multipart:
         return stored
 
     async def _copied(self, call: Call, algorithm: Algorithm | None) -> CheckedBody:
-        source, head = await self._objects.source(call)
+        _, source = await self._objects.source(call)
+        head = source.head
         span: tuple[int, int] = (0, head.size_bytes)
         if (header := call.headers.get("x-amz-copy-source-range")) is not None:
             found = conditions.byte_range(header, head.size_bytes)
@@ -162,7 +171,7 @@ class Multipart:
             span = found
         if span[1] - span[0] > PUT_BYTES_MAX:
             raise EntityTooLarge(ProposedSize=span[1] - span[0], MaxSizeAllowed=PUT_BYTES_MAX)
-        return self._objects.reading(f"{source.bucket}/{source.key}", head, span, algorithm)
+        return self._objects.reading(source, span, algorithm)
 
     async def complete(self, call: Call) -> Answer:
         """CompleteMultipartUpload. A retry after a lost answer gets the same answer."""
@@ -176,6 +185,7 @@ class Multipart:
             upload = await self._upload(call)
         except NoSuchUpload:
             return await self._completed_before(call, write_id)
+        await self._keys.check_if_given(call, upload)
         found = await self.registers.parts(upload_id)
         try:
             parts = [upload_checksums.part_named(wanted, found) for wanted in listed]
@@ -192,6 +202,7 @@ class Multipart:
             head = await self._node.head(call.path)
             versions.check_room(head, len(refs), _with_checksum(write_id, checksum))
         kept = upload_checksums.without_kind(tuple(pair for pair in upload.attributes if pair[0] != _OWNER))
+        kept = await self._keys.completed(kept, zip((part.number for part in listed), sizes, strict=True))
         written = await self._node.write(
             call.path,
             Stored(None, refs, sum(sizes), etag),
@@ -205,7 +216,7 @@ class Multipart:
         await self._buckets.guard.settle(call.found, call.path, written, call.request.request_id)
         with once_written("complete, but the upload is not gone yet"):
             await self.registers.end(upload_path(call.bucket, call.key, upload_id))
-        return self._completed(call, written, checksum)
+        return self._completed(call, written, checksum, kept)
 
     async def _is_over(self, call: Call) -> bool:
         try:
@@ -221,14 +232,17 @@ class Multipart:
             if known == write_id and head is not None:
                 await self._node.await_archive(call.path, head)
                 await self._buckets.guard.settle(call.found, call.path, applied, call.request.request_id)
-                return self._completed(call, applied, _checksum_in(answered))
+                made = head.at(applied.version)
+                kept = made.attributes if made is not None and made.etag == applied.etag else ()
+                return self._completed(call, applied, _checksum_in(answered), kept)
         raise NoSuchUpload(UploadId=call.arguments["uploadId"][:200])
 
-    def _completed(self, call: Call, written: Made, checksum: Checksum | None) -> Answer:
+    def _completed(self, call: Call, written: Made, checksum: Checksum | None, attributes: Attributes) -> Answer:
         etag = written.etag or ""
         location = f"{'https' if call.request.is_tls else 'http'}://{call.headers.get('host', '')}{call.request.path}"
         completed = shapes.CompletedUpload(location, call.bucket, call.key, etag, checksum)
-        return xml_answer(xml.completed_upload(completed), versions.headers_of_write(call.found, written))
+        about = versions.headers_of_write(call.found, written) + headers_of_envelope(call, attributes)
+        return xml_answer(xml.completed_upload(completed), about)
 
     async def abort(self, call: Call) -> Answer:
         """AbortMultipartUpload. With a condition on its initiation time, a missing upload is no error."""
@@ -255,6 +269,7 @@ class Multipart:
     async def list_parts(self, call: Call) -> Answer:
         """ListParts."""
         upload = await self._upload(call)
+        await self._keys.check_if_given(call, upload)
         upload_id = call.arguments["uploadId"]
         most = listing.max_entries("max-parts", call.arguments.get("max-parts"))
         marker = (

@@ -9,6 +9,7 @@ from impl.api.http.exchange import Answer
 from impl.api.s3 import versions
 from impl.api.s3.bucket import listing
 from impl.api.s3.call import Call, http_time, xml_answer
+from impl.api.s3.object.object_keys import revealed
 from impl.api.s3.object.objects import Objects
 from impl.api.s3.wire import metadata, shapes, xml
 from impl.api.s3.wire.checksums import ChecksumType
@@ -33,6 +34,7 @@ class ObjectAttributes:
         most = listing.max_entries(_MOST, call.headers.get(_MOST))
         marker = _marker(call)
         head = await self._objects.head(call)
+        head = revealed(head, await self._objects.keys.of(call, head))
         attributes = shapes.ObjectAttributes(
             etag=head.etag if "ETag" in wanted else None,
             checksum=metadata.checksum_in(head.attributes) if "Checksum" in wanted else None,

@@ -1,6 +1,5 @@
 """Operations that write, read or copy one object. `wire/xml.py` formats their documents."""
 
-from collections.abc import AsyncIterator
 from typing import Final
 
 import msgspec
@@ -8,6 +7,8 @@ import msgspec
 from impl.access.actions import action_on
 from impl.access.auth import Payload, PayloadKind
 from impl.api import conditions
+from impl.api.encryption.envelope import DataKey
+from impl.api.encryption.streams import Content
 from impl.api.http.exchange import Answer, HeaderPairs
 from impl.api.node_face import ObjectNode, Written
 from impl.api.s3 import versions
@@ -21,7 +22,8 @@ from impl.api.s3.call import (
     refusal_of_condition,
     xml_answer,
 )
-from impl.api.s3.wire import metadata, shapes, xml
+from impl.api.s3.object.object_keys import ObjectKeys, covering_encryption, encryption_headers, revealed
+from impl.api.s3.wire import metadata, shapes, sse, xml
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, Checksum, Declared, algorithm_named
 from impl.api.s3.wire.errors import (
@@ -59,7 +61,8 @@ _UNSIGNED: Final = Payload(PayloadKind.UNSIGNED)
 class Objects:
     """The object operations of one node."""
 
-    def __init__(self, node: ObjectNode, buckets: Buckets) -> None:
+    def __init__(self, node: ObjectNode, buckets: Buckets, keys: ObjectKeys) -> None:
+        self.keys = keys
         self._node = node
         self._buckets = buckets
 
@@ -71,11 +74,12 @@ class Objects:
         body.check_size(PUT_BYTES_MAX)
         attributes = metadata.of_request(call.headers)
         condition = write_condition(call)
+        call = await self.keys.for_write(call)
         stored = await self.stored(call, body)
         checksum = body.checksum
         attributes = (*attributes, *metadata.of_checksum(checksum))
         written = await self.write(call, stored, metadata.content_type(call.headers), attributes, condition)
-        about = versions.headers_of_write(call.found, written)
+        about = versions.headers_of_write(call.found, written) + encryption_headers(call, call.data_key)
         return Answer(200, (("ETag", f'"{written.etag}"'), *about, *metadata.of_checksum(checksum)))
 
     async def stored(self, call: Call, body: CheckedBody) -> Stored:
@@ -84,11 +88,11 @@ class Objects:
         With versioning, bodies are never inline: a head holds all versions of an object, for a long time.
         """
         inline_bytes_max = 0 if call.found.is_versioned else INLINE_BODY_BYTES_MAX
-        if body.announced_bytes <= inline_bytes_max:
+        if body.announced_bytes <= inline_bytes_max and call.data_key is None:
             whole = await body.read_all(inline_bytes_max)
             if len(whole) == body.announced_bytes:
                 return Stored(whole, (), len(whole), body.md5)
-        stored = await self._node.store(call.path, body, inline_bytes_max)
+        stored = await self.keys.encryption.store(call.path, body, call.data_key, inline_bytes_max)
         return msgspec.structs.replace(stored, etag=body.md5)
 
     async def write(
@@ -106,6 +110,9 @@ class Objects:
         """
         if write_id is None:
             write_id = call.write_id(stored.etag, stored.size_bytes, content_type, attributes, condition)
+        if call.data_key is not None:
+            write_id = covering_encryption(call, write_id)
+            stored, attributes = await self.keys.enveloped(call.data_key, stored, attributes)
         await self._buckets.guard.check(call)
         if call.found.is_versioned:
             versions.check_room(await self._node.head(call.path), len(stored.parts), write_id)
@@ -130,6 +137,8 @@ class Objects:
         headers = call.headers
         about: HeaderPairs = (("ETag", f'"{head.etag}"'), ("Last-Modified", http_time(head.updated_at_ms)))
         about += versions.headers_of_head(call.found, head)
+        if (key := await self.keys.of(call, head)) is not None:
+            head, about = revealed(head, key), about + encryption_headers(call, key)
         verdict = conditions.read_verdict(
             head,
             headers.get("if-match"),
@@ -168,7 +177,7 @@ class Objects:
             content_headers["x-amz-mp-parts-count"] = str(parts)
         if span is not None:
             content_headers["Content-Range"] = f"bytes {start}-{end - 1}/{head.size_bytes}"
-        return await self._content(call, head, (*about, *content_headers.items()), span)
+        return await self._content(call, head, key, (*about, *content_headers.items()), span)
 
     async def head(self, call: Call) -> Head:
         """The object of a request, in its current version or the one named.
@@ -178,25 +187,27 @@ class Objects:
         version = versions.requested(call.arguments)
         return versions.named(call.found, call.key, await self._node.head(call.path), version)
 
-    async def _content(self, call: Call, head: Head, about: HeaderPairs, span: Span | None) -> Answer:
+    async def _content(
+        self, call: Call, head: Head, key: DataKey | None, about: HeaderPairs, span: Span | None
+    ) -> Answer:
         start, end = span or (0, head.size_bytes)
         status = 200 if span is None else 206
         if call.request.method == "HEAD" or end == start:
             return Answer(status, about, b"", end - start)
-        if head.body is not None:
+        if head.body is not None and key is None:
             return Answer(status, about, head.body[start:end], end - start)
-        pieces = self._node.body(call.path, head, start, end)
-        first = await anext(pieces)
-        return Answer(status, about, _after(first, pieces), end - start)
+        body = await Content(self._node, call.path, head, key).for_answer(start, end)
+        return Answer(status, about, body, end - start)
 
     # -- copies
 
-    async def source(self, call: Call) -> tuple[CopySource, Head]:
-        """The current head of a copy's source. Raises NoSuchKey, NoSuchVersion, InvalidRequest, PreconditionFailed."""
+    async def source(self, call: Call) -> tuple[CopySource, Content]:
+        """The source of a copy as it is now. Raises NoSuchKey, NoSuchVersion, InvalidRequest, PreconditionFailed."""
         source = copy_source(call.headers["x-amz-copy-source"])
         version = None if source.version_id is None else versions.read(source.version_id)
+        path = object_path(source.bucket, source.key)
         try:
-            found = await self._node.head(object_path(source.bucket, source.key))
+            found = await self._node.head(path)
             head = versions.named(call.found, source.key, found, version)
         except MethodNotAllowed:
             raise InvalidRequest(
@@ -208,7 +219,8 @@ class Objects:
         ]
         if conditions.read_verdict(head, *values) != "serve":
             raise PreconditionFailed(Condition=next(name for name in call.headers if name.startswith(prefix)))
-        return source, head
+        key = await self.keys.of(call, head, sse.SOURCE)
+        return source, Content(self._node, path, revealed(head, key), key)
 
     async def copy(self, call: Call) -> Answer:
         """CopyObject."""
@@ -216,10 +228,11 @@ class Objects:
         if directive not in ("COPY", "REPLACE"):
             raise InvalidArgument("Unknown metadata directive.", ArgumentName="x-amz-metadata-directive")
         condition = write_condition(call)
-        source, head = await self.source(call)
-        source_path = object_path(source.bucket, source.key)
-        is_itself = source_path == call.path and source.version_id is None
-        if is_itself and directive == "COPY" and not call.headers.keys() & _NOT_COPIED:
+        source, content = await self.source(call)
+        head, call = content.head, await self.keys.for_write(call)
+        is_itself = content.path == call.path and source.version_id is None
+        is_plain = content.key is None and call.data_key is None
+        if is_itself and is_plain and directive == "COPY" and not call.headers.keys() & _NOT_COPIED:
             raise InvalidRequest(
                 "This copy request is illegal because it is trying to copy an object to itself without changing the "
                 "object's metadata, storage class, website redirect location or encryption attributes."
@@ -241,7 +254,7 @@ class Objects:
         if tags and metadata.takes_tags(call.headers):
             _check_may_copy_tags(call, source)
         attributes = metadata.with_tags(attributes, tags)
-        stored, checksum = await self._stored_copy(call, source_path, head)
+        stored, checksum = await self._stored_copy(call, content)
         attributes = (*attributes, *metadata.of_checksum(checksum))
         # recognise a retry by the request, not by its result: the source may have changed between two attempts
         requested = metadata.of_request(call.headers), metadata.content_type(call.headers), directive
@@ -254,41 +267,43 @@ class Objects:
         if written.outcome == "replayed":  # the source may have changed since: report the copy as it was made
             is_there = copy is not None and copy.etag == written.etag
             checksum = metadata.checksum_in(copy.attributes) if copy is not None and is_there else None
-        about = versions.headers_of_copy(call.found, written, head)
+        about = versions.headers_of_copy(call.found, written, head) + encryption_headers(call, call.data_key)
         return xml_answer(xml.copied_object(shapes.Copied(modified_ms, written.etag or "", checksum)), about)
 
-    async def _stored_copy(self, call: Call, source_path: str, head: Head) -> tuple[Stored, Checksum | None]:
+    async def _stored_copy(self, call: Call, source: Content) -> tuple[Stored, Checksum | None]:
         """The source's body in the copy's slot: the same parts if the slot is the same, otherwise stored again.
 
         With an archive, parts are never shared: they may have been evicted, and the copy has no record of where they
         are archived. A source without a checksum was written by the native API, or imported; its copy gets one.
+        No two objects share a data key, so encrypted bodies are always stored again.
         """
-        etag = head.etag or ""
+        head, etag = source.head, source.head.etag or ""
         checksum = metadata.checksum_in(head.attributes)
         algorithm = checksum.algorithm if checksum is not None else Algorithm.CRC64NVME
         if (named := call.headers.get("x-amz-checksum-algorithm")) is not None:
             algorithm = algorithm_named("x-amz-checksum-algorithm", named)
-        is_whole = "-" not in etag and checksum is not None and algorithm is checksum.algorithm
+        is_plain = source.key is None and call.data_key is None
+        is_whole = is_plain and "-" not in etag and checksum is not None and algorithm is checksum.algorithm
         rides = head.size_bytes == 0 or (head.body is not None and not call.found.is_versioned)
         if is_whole and rides:
             return Stored(head.body or b"", (), head.size_bytes, etag), checksum
-        is_same_slot = self._node.locate(source_path)[0] == self._node.locate(call.path)[0]
+        is_same_slot = self._node.locate(source.path)[0] == self._node.locate(call.path)[0]
         if is_whole and head.parts and is_same_slot and self._node.lag() is None:
             return Stored(None, head.parts, head.size_bytes, etag), checksum
-        body = self.reading(source_path, head, (0, head.size_bytes), algorithm)
+        body = self.reading(source, (0, head.size_bytes), algorithm)
         return await self.stored(call, body), body.checksum
 
-    def reading(self, path: str, head: Head, span: Span, algorithm: Algorithm | None) -> CheckedBody:
+    def reading(self, content: Content, span: Span, algorithm: Algorithm | None) -> CheckedBody:
         """An object's bytes as a body that can be stored elsewhere."""
-        return CheckedBody(Pieces(self._node, path, head, span), _UNSIGNED, {}, Declared(), algorithm)
+        return CheckedBody(Pieces(content, span), _UNSIGNED, {}, Declared(), algorithm)
 
 
 class Pieces:
     """The bytes of an object, with the interface of a request body."""
 
-    def __init__(self, node: ObjectNode, path: str, head: Head, span: Span) -> None:
+    def __init__(self, content: Content, span: Span) -> None:
         self.size_bytes: int | None = span[1] - span[0]
-        self._pieces = _inline(head.body[span[0] : span[1]]) if head.body is not None else node.body(path, head, *span)
+        self._pieces = content.pieces(*span)
 
     async def read(self) -> bytes:
         async for piece in self._pieces:
@@ -356,19 +371,3 @@ def _part(call: Call, head: Head) -> tuple[Span | None, int]:
 def _titled(name: str) -> str:
     """`content-encoding` as `Content-Encoding`; names that start with `x-amz-` stay as they are."""
     return name if name.startswith("x-amz-") else name.title()
-
-
-async def _inline(body: bytes) -> AsyncIterator[bytes | memoryview]:
-    yield body
-
-
-async def _after(
-    first: bytes | memoryview, rest: AsyncIterator[bytes | memoryview]
-) -> AsyncIterator[bytes | memoryview]:
-    """Yields `first`, then `rest`. `first` is read in advance, so that an early error still gets a proper status."""
-    try:
-        yield first
-        async for piece in rest:
-            yield piece
-    finally:
-        await rest.aclose()  # type: ignore[attr-defined]  # a generator, like all bodies

@@ -6,6 +6,7 @@ from urllib.parse import quote, urlsplit, urlunsplit
 from impl.api.http.exchange import Answer, HeaderPairs
 from impl.api.s3 import versions
 from impl.api.s3.call import Call, xml_answer
+from impl.api.s3.object.object_keys import encryption_headers
 from impl.api.s3.object.objects import Objects
 from impl.api.s3.wire import metadata, shapes, xml
 from impl.api.s3.wire.checksums import Algorithm
@@ -26,10 +27,12 @@ class Posts:
         """Store the form's file, and answer as the form asks: with a status, a document or a redirect."""
         body = call.body(Algorithm.CRC64NVME)
         attributes = metadata.of_request(call.headers)
+        call = await self._objects.keys.for_write(call)
         stored = await self._objects.stored(call, body)
         attributes = (*attributes, *metadata.of_checksum(body.checksum))
         written = await self._objects.write(call, stored, metadata.content_type(call.headers), attributes, NO_CONDITION)
-        return _answer(call, written.etag or "", versions.headers_of_write(call.found, written))
+        about = versions.headers_of_write(call.found, written) + encryption_headers(call, call.data_key)
+        return _answer(call, written.etag or "", about)
 
 
 def _answer(call: Call, etag: str, about: HeaderPairs) -> Answer:

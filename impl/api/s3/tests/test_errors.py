@@ -103,5 +103,6 @@ S3_CODES = {kind.code for kind in S3} | {
     "RequestTimeout",
     "RequestHeaderSectionTooLarge",
     "InsufficientStorage",
-    "NotArchived",  # S3 has no archive behind it that could refuse an object
+    "NotArchived",
+    "KMS.NotFoundException",  # S3 has no archive behind it that could refuse an object
 }

@@ -205,7 +205,7 @@ def test_headers_that_a_presigned_url_has_in_its_query_count() -> None:
         assert (await face.request("PUT", f"{BUCKET}/k", query, b"body")).status == 200
         kept = dict(face.node.heads["the-bucket/k"].attributes)
         assert (kept["x-amz-meta-colour"], kept["x-amz-acl"]) == ("grün".encode().decode("latin-1"), "public-read")
-        refused = await face.request("PUT", f"{BUCKET}/other", "x-amz-server-side-encryption=AES256", b"body")
+        refused = await face.request("PUT", f"{BUCKET}/other", "x-amz-write-offset-bytes=0", b"body")
         assert refused.error == "NotImplemented" and "the-bucket/other" not in face.node.heads
 
     run(story)

@@ -40,6 +40,7 @@ NODE_ERRORS: Final[dict[type[AmberioError], Row]] = {
     node.OutcomeUnknown: Row("ServiceUnavailable", 503),
     node.NotArchived: Row("NotArchived", 424),
     node.PeerError: Row("ServiceUnavailable", 503),
+    node.NoSuchMasterKey: Row("KMS.NotFoundException", 400),
     node.KeyUnavailable: Row("ServiceUnavailable", 503),
     # no client retries a 507 by itself, nor should it: only an operator can free space
     node.DiskFull: Row("InsufficientStorage", 507),

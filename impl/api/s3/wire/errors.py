@@ -142,6 +142,12 @@ class InvalidDigest(S3Error):
     remedy = "Send the digest in base64, with the length of its algorithm."
 
 
+class InvalidEncryptionAlgorithm(S3Error):
+    code, status = "InvalidEncryptionAlgorithmError", 400
+    message = "The Encryption request you specified is not valid. Supported value: AES256."
+    remedy = "Name AES256 as the algorithm of your key."
+
+
 class InvalidPart(S3Error):
     code, status = "InvalidPart", 400
     message = (
@@ -340,7 +346,7 @@ class ReplicationConfigurationNotFound(S3Error):
 class ServerSideEncryptionConfigurationNotFound(S3Error):
     code, status = "ServerSideEncryptionConfigurationNotFoundError", 404
     message = "The server side encryption configuration was not found"
-    remedy = "None is needed: no bucket has one here."
+    remedy = "None is needed: the bucket encrypts only the objects whose requests ask for it."
 
 
 class UnexpectedContent(S3Error):

@@ -1,0 +1,102 @@
+"""Finds the data key for an S3 request, from its headers, its bucket's default, and the object's envelope."""
+
+from collections.abc import Iterable
+from typing import Final
+
+from msgspec.structs import replace
+
+from impl.access.bucket import EncryptionRule
+from impl.api.encryption.envelope import DataKey, envelope_of
+from impl.api.encryption.service import WHOLE, Encryption, default_of
+from impl.api.http.exchange import HeaderPairs
+from impl.api.s3.call import Call, write_id_of
+from impl.api.s3.wire import sse
+from impl.api.s3.wire.errors import AccessDenied, InvalidArgument, InvalidRequest
+from impl.model import OF_ENCRYPTION, Attributes, Head, Stored
+
+_CHECKSUMS: Final = "x-amz-checksum-"
+
+
+class ObjectKeys:
+    """The data keys of S3 requests. Each method raises the errors of `sse` and `Encryption`."""
+
+    def __init__(self, encryption: Encryption, customer_keys_without_tls: bool) -> None:
+        self.encryption = encryption
+        self._customer_keys_without_tls = customer_keys_without_tls
+
+    async def for_write(self, call: Call) -> Call:
+        """The call, with a new data key if what it writes is to be encrypted."""
+        rule = call.found.documents.encryption
+        if rule is None and call.headers.keys().isdisjoint(sse.OF_WRITES):
+            return call
+        if (method := sse.method(call.headers, default_of(call.found))) is None:
+            return call
+        if method.mode == "customer" and "SSE-C" in (rule or EncryptionRule()).blocked:
+            raise AccessDenied("This bucket has blocked upload requests that specify SSE-C.")
+        return replace(call, data_key=await self.encryption.new_key(method, self._customer_key(call, sse.CUSTOMER)))
+
+    async def for_part(self, call: Call, upload: Head) -> Call:
+        """The call, with the data key of its upload."""
+        try:
+            return replace(call, data_key=await self.of(call, upload))
+        except AccessDenied:
+            raise InvalidRequest("The provided encryption parameters did not match the ones used originally.") from None
+
+    async def check_if_given(self, call: Call, upload: Head) -> None:
+        """For operations on an upload that need no key: a client's key must still be the right one."""
+        if not call.headers.keys().isdisjoint(sse.CUSTOMER):
+            await self.for_part(call, upload)
+
+    async def of(self, call: Call, head: Head, names: tuple[str, ...] = sse.CUSTOMER) -> DataKey | None:
+        """The data key of a version or an upload, if it is encrypted. A client's key is in the headers `names`."""
+        envelope, customer_key = envelope_of(head.attributes), self._customer_key(call, names)
+        if customer_key is not None and (envelope is None or envelope.method.mode != "customer"):
+            raise InvalidRequest("The encryption parameters are not applicable to this object.")
+        return None if envelope is None else await self.encryption.open(envelope, customer_key)
+
+    async def enveloped(self, key: DataKey, stored: Stored, attributes: Attributes) -> tuple[Stored, Attributes]:
+        """A body and its attributes as the head of an encrypted version has them."""
+        private = tuple(pair for pair in attributes if key.hides_digests and pair[0].startswith(_CHECKSUMS))
+        envelope = replace(key.envelope, private=key.hidden(private))
+        sealed = await self.encryption.attributes(envelope, [(WHOLE, stored.size_bytes)])
+        public = (pair for pair in attributes if pair not in private)
+        return replace(stored, etag=key.etag(stored.etag)), (*public, *sealed)
+
+    async def completed(self, attributes: Attributes, parts: Iterable[tuple[int, int]]) -> Attributes:
+        """The attributes of an upload as its object has them, given the numbers and sizes of its parts."""
+        if (envelope := envelope_of(attributes)) is None:
+            return attributes
+        others = (pair for pair in attributes if pair[0] not in OF_ENCRYPTION)
+        return (*others, *await self.encryption.attributes(envelope, parts))
+
+    def _customer_key(self, call: Call, names: tuple[str, ...]) -> bytes | None:
+        key = sse.customer_key(call.headers, names)
+        if key is not None and not (call.request.is_tls or self._customer_keys_without_tls):
+            raise InvalidArgument(
+                "Requests specifying Server Side Encryption with Customer provided keys must be made over a secure "
+                "connection.",
+                ArgumentName=sse.MODE,
+            )
+        return key
+
+
+def revealed(head: Head, key: DataKey | None) -> Head:
+    """The head with the attributes that its envelope hides."""
+    return head if key is None else replace(head, attributes=(*head.attributes, *key.private()))
+
+
+def encryption_headers(call: Call, key: DataKey | None) -> HeaderPairs:
+    """What an answer says about the encryption of the object with this key."""
+    return () if key is None else sse.answer_headers(key.envelope.method, call.headers)
+
+
+def headers_of_envelope(call: Call, attributes: Attributes) -> HeaderPairs:
+    """The same for an object whose envelope was not opened."""
+    envelope = envelope_of(attributes)
+    return () if envelope is None else sse.answer_headers(envelope.method, call.headers)
+
+
+def covering_encryption(call: Call, write_id: str | None) -> str | None:
+    """The write id, such that a request for another key or mode is no retry of this one."""
+    requested = [call.headers.get(name) for name in sse.OF_WRITES]
+    return write_id_of(write_id, requested) if write_id is not None and any(requested) else write_id
