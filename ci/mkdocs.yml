@@ -36,6 +36,7 @@ nav:
       - Upgrade: upgrade.md
       - Use an archive: archive.md
       - Back up and restore: backup.md
+      - Lock objects: object-lock.md
       - Serve Iceberg tables: iceberg.md
       - Serve block volumes: volumes.md
       - Test any S3 store: certificate.md

@@ -73,6 +73,13 @@ class Unauthorised(AmberioError):
     remedy = "Answer the challenge ([nodes](nodes.md)), with the right `auth.cluster_secret`."
 
 
+class Locked(AmberioError):
+    """The version is under a retention or a legal hold; nothing was changed."""
+
+    code, status = "ObjectLocked", 403
+    remedy = "Wait until the retention ends, or have the legal hold lifted ([object lock](object-lock.md))."
+
+
 class NeverWritten(AmberioError):
     """Nothing was ever written under this path."""
 

@@ -44,7 +44,7 @@ class Ballot(msgspec.Struct, frozen=True, order=True, array_like=True):
 NO_BALLOT: Final = Ballot(0, "")
 
 Attributes = tuple[tuple[str, str], ...]
-"""Names and values that an API stores with an object; below the API, only the archive's code looks at any of them."""
+"""Names and values that an API stores with an object; below the API, only the following have a meaning."""
 ENVELOPE: Final = "envelope"
 """The attribute without which an encrypted body cannot be read, so that the archive must keep it."""
 STORED_BYTES: Final = "stored-bytes"
@@ -52,6 +52,22 @@ STORED_BYTES: Final = "stored-bytes"
 ARCHIVED_ETAG: Final = "archived-etag"
 """The attribute with the archive's etag of an encrypted body that was imported; a head's `etag` is the client's."""
 OF_ENCRYPTION: Final = frozenset({ENVELOPE, STORED_BYTES, ARCHIVED_ETAG})
+STATE_START: Final = ":"
+"""The prefix of attributes that are a version's state, such as its lock: no header sets them, and copies lack them."""
+
+
+def attribute(attributes: Attributes, name: str) -> str:
+    """The value of an attribute; "" if there is none."""
+    for other, value in attributes:
+        if other == name:
+            return value
+    return ""
+
+
+def with_attribute(attributes: Attributes, name: str, value: str) -> Attributes:
+    """The attributes with one replaced, or removed if `value` is empty."""
+    others = tuple(pair for pair in attributes if pair[0] != name)
+    return (*others, (name, value)) if value else others
 
 
 class PartRef(msgspec.Struct, frozen=True, array_like=True):

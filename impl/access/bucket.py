@@ -11,6 +11,7 @@ import msgspec
 
 from impl.access.errors import InvalidRequest
 from impl.model import BUCKETS_START, INLINE_BODY_BYTES_MAX, Attributes, Head
+from impl.rules.object_lock import ObjectLockConfiguration
 
 START: Final = BUCKETS_START
 """The prefix of the paths of buckets' registers."""
@@ -64,6 +65,7 @@ class Documents(msgspec.Struct, frozen=True, omit_defaults=True):
 
     policy: str = ""
     encryption: EncryptionRule | None = None
+    object_lock: ObjectLockConfiguration | None = None
     cors: tuple[CorsRule, ...] = ()
     tags: tuple[Tag, ...] = ()
 

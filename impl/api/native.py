@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from impl.api import arguments, conditions, write_wishes
+from impl.api import arguments, conditions, retention, write_wishes
 from impl.api.deletes import delete_current, mark
 from impl.api.encryption.envelope import envelope_of
 from impl.api.encryption.service import Encryption, default_of
@@ -185,7 +185,7 @@ class NativeApi:
             condition=condition,
             write_id=_write_id(request),
             content_type=content_type,
-            attributes=sealed,
+            attributes=retention.with_default(self._node, request.bucket, sealed),
             versioned=True,
         )
         if written.outcome == "refused" or written.is_id_taken:

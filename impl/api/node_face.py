@@ -17,6 +17,7 @@ from impl.model import (
 )
 from impl.protocol.change import Condition
 from impl.protocol.events import Outcome
+from impl.protocol.retention import QuorumTime
 
 
 class Made(Protocol):
@@ -155,7 +156,13 @@ class Node(Protocol):
         self, path: str, body: bytes | BodyStream, *, condition: Condition, write_id: str | None, content_type: str
     ) -> Written: ...
     async def delete(
-        self, path: str, *, condition: Condition, write_id: str | None, version: int = NULL_VERSION
+        self,
+        path: str,
+        *,
+        condition: Condition,
+        write_id: str | None,
+        version: int = NULL_VERSION,
+        bypass: bool = False,
     ) -> Written: ...
     async def head(self, path: str) -> Head | None: ...
     def body(self, path: str, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]: ...
@@ -166,6 +173,8 @@ class Node(Protocol):
 
 class ObjectNode(Node, Protocol):
     """What the S3 API also needs: to store a body first, then write a head that refers to it, with attributes."""
+
+    def quorum_time(self) -> QuorumTime: ...
 
     def check_room(self, path: str) -> None: ...
     async def store(self, path: str, body: BodySource, inline_bytes_max: int = INLINE_BODY_BYTES_MAX) -> Stored: ...
@@ -180,12 +189,21 @@ class ObjectNode(Node, Protocol):
         attributes: Attributes = (),
         versioned: bool = False,
     ) -> Written: ...
-    async def mark(self, path: str, *, condition: Condition, write_id: str | None, versioned: bool) -> Written: ...
+    async def mark(
+        self, path: str, *, condition: Condition, write_id: str | None, versioned: bool, attributes: Attributes = ()
+    ) -> Written: ...
     async def await_archive(self, path: str, head: Head) -> None:
         """Before a retry is answered from `head.recent`: with write-through, wait as the write did."""
 
     async def amend(
-        self, path: str, *, condition: Condition, write_id: str | None, version: int, attributes: Attributes
+        self,
+        path: str,
+        *,
+        condition: Condition,
+        write_id: str | None,
+        version: int,
+        attributes: Attributes,
+        bypass: bool = False,
     ) -> Written: ...
 
 

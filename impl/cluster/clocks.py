@@ -1,7 +1,7 @@
-"""Compares this node's wall clock with those of the others. Nothing is ordered or timed by it, but signatures expire.
+"""Compares this node's wall clock with those of the others. Nothing is ordered by it, but signatures and locks expire.
 
 A node whose clock is wrong refuses every signed request, and would otherwise look healthy. Pings carry the time at
-which they were sent; how long they took does not matter here.
+which they were sent; one that is delayed only makes a retention end later.
 """
 
 from collections.abc import Collection, Iterator
@@ -14,7 +14,10 @@ from prometheus_client.registry import Collector
 
 from impl import metrics
 from impl.doors import Clock
+from impl.protocol.retention import QuorumTime, quorum_time
 
+READING_LIFE_S: Final = 10.0
+"""For how long the time in a ping counts towards the quorum's."""
 LOG_ABOVE_S: Final = 60.0
 LOG_EVERY_S: Final = 60.0
 FAULT_ABOVE_S: Final = 15 * 60.0
@@ -30,6 +33,7 @@ class Clocks(Collector):
         self._clock = clock
         self._others = frozenset(others)
         self._ahead_s: dict[str, float] = {}
+        self._readings: dict[str, tuple[int, float]] = {}
         self._logged_s: float | None = None
 
     def received(self, node: str, time_ms: int) -> None:
@@ -38,6 +42,7 @@ class Clocks(Collector):
             return
         self._ahead_s[node] = (time_ms - self._clock.now_ms()) / 1000
         behind_s, now_s = self.behind_s, self._clock.monotonic_s()
+        self._readings[node] = (time_ms, now_s)
         is_due = self._logged_s is None or now_s >= self._logged_s + LOG_EVERY_S
         if abs(behind_s) > LOG_ABOVE_S and is_due:
             self._logged_s = now_s
@@ -48,6 +53,16 @@ class Clocks(Collector):
         """How far this clock is behind most of the cluster's, negative if ahead; 0 if no majority differs from it."""
         ahead = (0.0, *self._ahead_s.values())
         return min(median_low(ahead), median_high(ahead), key=abs)
+
+    def quorum_time(self) -> QuorumTime:
+        """The time by most nodes. Their readings age by the monotonic clock, so a jump of ours does not move them."""
+        now_s = self._clock.monotonic_s()
+        others_ms = [
+            time_ms + int((now_s - read_s) * 1000)
+            for time_ms, read_s in self._readings.values()
+            if now_s - read_s <= READING_LIFE_S
+        ]
+        return quorum_time(self._clock.now_ms(), others_ms, len(self._others) + 1)
 
     def fault(self) -> str | None:
         """Why this node accepts no signed request, if its clock is the reason."""

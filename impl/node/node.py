@@ -20,6 +20,7 @@ from impl.model import (
     present,
 )
 from impl.node.archiving.tiering import Lag, Tiering
+from impl.node.request import locks
 from impl.node.request.coordinator import Chosen, Coordinator
 from impl.node.request.lister import Lister, Listing
 from impl.node.request.reader import Reader
@@ -29,6 +30,7 @@ from impl.node.topology import Topology
 from impl.protocol import events
 from impl.protocol.change import Change, Condition, holds, is_attempt_of
 from impl.protocol.events import Outcome
+from impl.protocol.retention import NO_LOCK, Clearance, QuorumTime
 from impl.trace import Tracer
 
 LIST_LIMIT_MAX = 1001
@@ -120,6 +122,10 @@ class Node:
         """Why this node can serve nothing though it is ready: it cannot reach enough others. None if it can serve."""
         return self._status.no_quorum()
 
+    def quorum_time(self) -> QuorumTime:
+        """The time by the clocks of most nodes, for whatever one wrong clock must not destroy."""
+        return self._status.quorum_time()
+
     def by_preference(self, nodes: Sequence[str]) -> Sequence[str]:
         """The nodes of a replica set, live ones that are not draining first. For routing, never for safety."""
         return self._status.by_preference(nodes)
@@ -177,22 +183,35 @@ class Node:
         return await self._change(path, await self._bring_back(path, change))
 
     async def delete(
-        self, path: str, *, condition: Condition, write_id: str | None, version: int = NULL_VERSION
+        self,
+        path: str,
+        *,
+        condition: Condition,
+        write_id: str | None,
+        version: int = NULL_VERSION,
+        bypass: bool = False,
     ) -> Written:
-        """Remove a version; `unchanged` if it does not exist. A path without versions becomes a tombstone."""
+        """Remove a version; `unchanged` if it does not exist. A path without versions becomes a tombstone.
+
+        Like every change, it raises Locked if a lock forbids it. `bypass` overrides a retention in governance mode.
+        """
         change = Change(
             operation="delete",
             write_id=write_id or self._random.token(),
             condition=condition,
             updated_at_ms=self._clock.now_ms(),
             version=version,
+            clearance=Clearance(self.quorum_time().earliest_ms, bypass),
         )
         return await self._change(path, change)
 
-    async def mark(self, path: str, *, condition: Condition, write_id: str | None, versioned: bool) -> Written:
+    async def mark(
+        self, path: str, *, condition: Condition, write_id: str | None, versioned: bool, attributes: Attributes = ()
+    ) -> Written:
         """Write a delete marker: the path is deleted, but older versions are kept."""
         change = Change(
             operation="mark",
+            attributes=attributes,
             write_id=write_id or self._random.token(),
             condition=condition,
             updated_at_ms=self._clock.now_ms(),
@@ -201,7 +220,14 @@ class Node:
         return await self._change(path, await self._bring_back(path, change))
 
     async def amend(
-        self, path: str, *, condition: Condition, write_id: str | None, version: int, attributes: Attributes
+        self,
+        path: str,
+        *,
+        condition: Condition,
+        write_id: str | None,
+        version: int,
+        attributes: Attributes,
+        bypass: bool = False,
     ) -> Written:
         """Replace the attributes of a version; `unchanged` if it does not exist."""
         self.check_room(path)
@@ -211,6 +237,7 @@ class Node:
             condition=condition,
             updated_at_ms=self._clock.now_ms(),
             version=version,
+            clearance=Clearance(self.quorum_time().earliest_ms, bypass),
             attributes=attributes,
         )
         return await self._change(path, change)
@@ -266,6 +293,7 @@ class Node:
             body=stored.body,
             parts=stored.parts,
             attributes=head.attributes,
+            is_rewrite=True,
         )
         chosen = await self._coordinator.run(path, change)
         applied = chosen.result.applied
@@ -317,6 +345,10 @@ class Node:
             await self._tiering.before_change(path, change)
         began_s = self._clock.monotonic_s()
         chosen = await self._coordinator.run(path, change)
+        if chosen.result.lock is not NO_LOCK:
+            self._tracer.emit(locks.guard_event(path, change, chosen.result))
+            if chosen.result.is_forbidden:
+                raise locks.refusal(path, change, chosen.result.lock)
         if self._tiering is not None:
             await self._tiering.through(path, change, chosen, began_s)
         applied, head = chosen.result.applied, present(chosen.result.head)

@@ -1,4 +1,4 @@
-"""What a node says of itself and of the others: for operators, load balancers and routing, never for safety."""
+"""What a node says of itself and of the others: for operators and routing. Only the time matters for safety."""
 
 from collections.abc import Mapping, Sequence
 
@@ -9,6 +9,7 @@ from impl.cluster.peers import Peers
 from impl.config.settings import NodeSettings
 from impl.model import DiskStatus
 from impl.node.quorums import Quorums
+from impl.protocol.retention import QuorumTime
 from impl.storage.face import Health
 from impl.storage.reserve import Room
 
@@ -64,6 +65,10 @@ class Status:
     def wrong_clock(self) -> str | None:
         """Why this node accepts no signed request, if its clock is the reason."""
         return self._liveness.clocks.fault()
+
+    def quorum_time(self) -> QuorumTime:
+        """The time by the clocks of most nodes."""
+        return self._liveness.clocks.quorum_time()
 
     def by_preference(self, nodes: Sequence[str]) -> Sequence[str]:
         """The same nodes, live ones that are not draining first."""

@@ -1,6 +1,7 @@
 """The change function: applies an operation to the head that it finds. Spec: the operator `Apply` of Heads.tla.
 
-Preconditions, idempotency and generations are defined here, once for every API. Pure: the caller passes the time.
+Preconditions, idempotency, generations and object lock are enforced here, once for every API. Pure: the caller passes
+the time.
 """
 
 from typing import TypedDict
@@ -10,6 +11,7 @@ import msgspec
 
 from impl.model import NULL_VERSION, RECENT_WRITES_MAX, Applied, Attributes, Head, PartRef, Version, head_of
 from impl.protocol.events import ConditionKind, Operation, Outcome
+from impl.protocol.retention import NO_CLEARANCE, NO_LOCK, Clearance, Lock, lock_of, may_relock, may_remove
 
 
 class Condition(msgspec.Struct, frozen=True):
@@ -33,7 +35,8 @@ class Change(msgspec.Struct, frozen=True):
     For a put, either `body` (inline) or `parts` holds the bytes. `write_id` is set for everything but a read. A put, or
     a mark, which writes a delete marker, creates a new version if `versioned`, and otherwise replaces the null version.
     A delete removes `version`; an amend replaces its `attributes`. A put that `is_imported` has neither body nor parts:
-    its body has been in the archive since before this cluster existed.
+    its body has been in the archive since before this cluster existed. One that `is_rewrite` stores the null version
+    again as it is, and so removes nothing.
     """
 
     operation: Operation
@@ -49,11 +52,18 @@ class Change(msgspec.Struct, frozen=True):
     versioned: bool = False
     version: int = NULL_VERSION
     is_imported: bool = False
+    is_rewrite: bool = False
+    clearance: Clearance = NO_CLEARANCE
 
     @property
     def makes(self) -> bool:
         """Does it create a version?"""
         return self.operation in ("put", "mark")
+
+    @property
+    def keeps_version(self) -> bool:
+        """Does it leave a version's content as it is, and at most change its attributes?"""
+        return self.operation == "amend" or self.is_rewrite
 
 
 READ = Change(operation="read")
@@ -62,12 +72,15 @@ READ = Change(operation="read")
 class Result(msgspec.Struct, frozen=True):
     """The head to propose, and the operation's outcome once it is chosen.
 
-    `applied` is the record of this write, for a replay that of the first time; None for reads and refusals.
+    `applied` is the record of this write, for a replay that of the first time; None for reads and refusals. `lock` is
+    the one that the change had to pass. If it `is_forbidden` by that, the register takes it as a read.
     """
 
     head: Head | None
     outcome: Outcome
     applied: Applied | None
+    lock: Lock = NO_LOCK
+    is_forbidden: bool = False
 
 
 def apply(change: Change, found: Head | None) -> Result:
@@ -81,10 +94,13 @@ def apply(change: Change, found: Head | None) -> Result:
         return Result(found, "refused", None)
     if not change.makes and _named(found, change.version) is None:
         return Result(found, "unchanged", None)
+    lock = _lock_at_stake(change, found)
+    if lock is not NO_LOCK and not _passes(change, lock):
+        return Result(found, "unchanged", None, lock, is_forbidden=True)
     head = _written(change, found)
     assert head.generation == (found.generation if found else 0) + 1, "each change makes the next generation"
     assert 0 < len(head.recent) <= RECENT_WRITES_MAX, "a head remembers its last writes, and no more"
-    return Result(head, "applied", head.recent[-1])
+    return Result(head, "applied", head.recent[-1], lock)
 
 
 class Described(TypedDict):
@@ -107,6 +123,8 @@ class Described(TypedDict):
 
 def described(change: Change, result: Result) -> Described:
     """The trace fields of a change and its result; etag, deleted, versions and generation are those of the new head."""
+    if result.is_forbidden:
+        change = READ
     return Described(
         operation=change.operation,
         condition=change.condition.kind,
@@ -174,6 +192,21 @@ def holds(change: Change, found: Head | None) -> bool:
             return live and etag == condition.etag
         case "etag_is_not":
             return not live or etag != condition.etag
+
+
+def _lock_at_stake(change: Change, found: Head | None) -> Lock:
+    """The lock of the version that the change would delete, replace or amend."""
+    if found is None or (change.makes and change.versioned):
+        return NO_LOCK
+    version_id = NULL_VERSION if change.makes else change.version
+    version = found if found.version == version_id else _named(found, version_id)
+    return NO_LOCK if version is None else lock_of(version.attributes)
+
+
+def _passes(change: Change, lock: Lock) -> bool:
+    if change.keeps_version:
+        return may_relock(lock, lock_of(change.attributes), change.clearance)
+    return may_remove(lock, change.clearance)
 
 
 def _written(change: Change, found: Head | None) -> Head:

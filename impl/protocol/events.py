@@ -21,6 +21,7 @@ SCHEMA: Final = 1
 Operation = Literal["put", "mark", "delete", "amend", "read"]
 ConditionKind = Literal["none", "absent", "exists", "etag_is", "etag_is_not", "generation_is"]
 Outcome = Literal["applied", "replayed", "refused", "unchanged"]
+LockMode = Literal["none", "GOVERNANCE", "COMPLIANCE"]
 
 Count = Annotated[int, Meta(ge=0)]
 Positive = Annotated[int, Meta(ge=1)]
@@ -372,6 +373,25 @@ class Answer(Event, frozen=True, tag="Answer", kw_only=True):
     generation: Count
 
 
+class Guard(Event, frozen=True, tag="Guard", kw_only=True):
+    """A change has met the lock of a version, and was allowed or not. `spec/retention.toml` replays these.
+
+    It `removes` the version, or else asks for the retention in `mode` and `until_ms`. `quorum_time_ms` is the time that
+    most clocks had reached.
+    """
+
+    version: Count
+    removes: bool
+    mode: LockMode
+    until_ms: Count
+    quorum_time_ms: Count
+    bypass: bool
+    is_allowed: bool
+    was_mode: LockMode
+    was_until_ms: Count
+    was_held: bool
+
+
 class AsOf(msgspec.Struct, frozen=True, array_like=True):
     """The last `commit` of a disk's events that something includes; 0 if there was none."""
 
@@ -450,6 +470,7 @@ TraceEvent = (
     | Doubt
     | Evict
     | Answer
+    | Guard
     | Scan
     | List
 )

@@ -19,11 +19,12 @@ from impl.api.s3.bucket.bucket_guard import BucketGuard
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.bucket.cross_origin import CrossOrigin
 from impl.api.s3.call import Call, query_arguments, xml_answer
+from impl.api.s3.object import locks
 from impl.api.s3.object.object_keys import ObjectKeys
 from impl.api.s3.object.objects import PUT_BYTES_MAX
-from impl.api.s3.operations import Handlers
+from impl.api.s3.operations import Handlers, Row
 from impl.api.s3.routing import operation_of
-from impl.api.s3.wire import form_upload
+from impl.api.s3.wire import form_upload, lock_headers
 from impl.api.s3.wire.error_answers import answer, error_xml
 from impl.api.s3.wire.errors import AccessDenied, S3Error
 from impl.api.s3.wire.names import Target, bucket_of_host, check_key, target
@@ -136,8 +137,13 @@ class S3Api:
         else:
             call = Call(request, about, arguments, headers, self._verified(request))
         is_account(call.verified.identity.owner)
+        given = call.headers
+        if row.name in locks.IN_DOCUMENT:
+            call = await self._with_lock_document(call, row)
         admitted = await self._access.admit(call, row.action)
-        row.inputs.check(call.headers, arguments, request.method not in ("GET", "HEAD"))
+        row.inputs.check(given, arguments, request.method not in ("GET", "HEAD"))
+        if lock_headers.are_in(call.headers):
+            locks.check_requested(admitted.call, self._node.quorum_time().earliest_ms)
         try:
             return await row.serve(self._handlers_for(admitted))(admitted.call)
         except S3Error as error:
@@ -159,6 +165,15 @@ class S3Api:
         form = await form_upload.begin(request, self._verifier, about.bucket, PUT_BYTES_MAX, now_s)
         about = Target(about.bucket, check_key(form.form.key))
         return Call(request, about, {}, form.headers, form.verified, form=form)
+
+    async def _with_lock_document(self, call: Call, row: Row) -> Call:
+        """The call with the lock in its body. As elsewhere, a denial or a bad header counts before a bad body."""
+        try:
+            return await locks.with_document(call)
+        except S3Error:
+            await self._access.admit(call, row.action)
+            row.inputs.check(call.headers, call.arguments, is_write=True)
+            raise
 
     def _require_keys(self) -> None:
         if not self._verifier.keys.is_set and not self._settings.anonymous:

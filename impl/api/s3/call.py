@@ -65,6 +65,11 @@ class Call(msgspec.Struct, frozen=True):
         """May the requester do this to an object of the bucket?"""
         return self.authorizer is not None and self.authorizer.may(action, key, version_id)
 
+    def bypasses_governance(self, key: str) -> bool:
+        """Does the requester ask to override this object's retention in governance mode, and have the right to?"""
+        is_asked = self.headers.get("x-amz-bypass-governance-retention", "").lower() == "true"
+        return is_asked and self.may("s3:BypassGovernanceRetention", key)
+
     @property
     def bucket(self) -> str:
         """The bucket's name. Only for operations on a bucket."""

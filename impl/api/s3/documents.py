@@ -9,7 +9,11 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, TypeVar
 
+import msgspec
+
 from impl.api.s3.call import Call
+from impl.api.s3.wire import xml_structs
+from impl.api.s3.wishes import Wishes
 
 PARSED_AT_ONCE_BYTES: Final = 8 * 1024
 """The largest document that is parsed on the event loop, which takes up to two milliseconds."""
@@ -17,11 +21,18 @@ PARSED_AT_ONCE_BYTES: Final = 8 * 1024
 _THREAD: Final = ThreadPoolExecutor(1, "s3-xml")
 
 T = TypeVar("T")
+Document = TypeVar("Document", bound=msgspec.Struct)
 
 
 async def read(call: Call, parse: Callable[[bytes], T]) -> T:
     """The parsed body of the request. Raises MissingRequestBody, and the errors of `parse`."""
     return await parsed(await call.document(), parse)
+
+
+async def read_as(call: Call, kind: type[Document], *refuses: Wishes) -> Document:
+    """The body of the request as a struct. Raises MissingRequestBody, and the errors of `xml_structs.read`."""
+    refused = {name.removesuffix("/*"): wishes.why for wishes in refuses for name in wishes.names}
+    return await read(call, lambda body: xml_structs.read(body, kind, refused))
 
 
 async def parsed(document: bytes, parse: Callable[[bytes], T]) -> T:

@@ -15,9 +15,11 @@ from impl.api.s3.access import OF_ANY_KEY, OF_EACH, Place
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.bucket.configuration import Configuration
 from impl.api.s3.bucket.lists import Lists
+from impl.api.s3.bucket.rules import Rules
 from impl.api.s3.call import Call, xml_answer
 from impl.api.s3.object.amendments import Amendments
 from impl.api.s3.object.deletes import Deletes
+from impl.api.s3.object.locks import Locks
 from impl.api.s3.object.multipart import Multipart
 from impl.api.s3.object.object_attributes import ObjectAttributes
 from impl.api.s3.object.object_keys import ObjectKeys
@@ -27,17 +29,18 @@ from impl.api.s3.wire import errors, sse, xml
 from impl.api.s3.wire.errors import S3Error
 from impl.api.s3.wishes import (
     APPENDING,
+    DEFAULT_EVENT_HOLD,
     DIRECTORY_BUCKETS,
     DISPLAYED,
     ENCRYPTION_OF_READS,
-    GOVERNANCE,
+    EVENT_HOLDS,
+    EVENT_RETENTION,
     GRANTEE,
     GRANTS,
     GRANTS_BY_MAIL,
     IN_DIRECTORIES,
-    LOCKED_BUCKETS,
+    LOCK_TOKEN,
     LOCKED_OUT,
-    LOCKS,
     MFA,
     MFA_DELETE,
     NAMESPACES,
@@ -66,6 +69,8 @@ class Handlers:
         self.attributes = ObjectAttributes(self.objects)
         self.deletes = Deletes(node, buckets)
         self.amendments = Amendments(node, buckets, self.objects)
+        self.locks = Locks(self.objects, self.amendments)
+        self.rules = Rules(self.configuration)
         self.multipart = Multipart(node, buckets, self.objects, clock, part_bytes_min)
         self.posts = Posts(self.objects)
 
@@ -123,7 +128,8 @@ def _nothing_set(root: str) -> Callable[[Handlers], Handle]:
 
 _STORED: Final = (
     "cache-control content-disposition content-encoding content-language content-type expires x-amz-meta-* x-amz-acl "
-    "x-amz-storage-class x-amz-tagging x-amz-website-redirect-location " + " ".join(sse.OF_WRITES)
+    "x-amz-storage-class x-amz-tagging x-amz-website-redirect-location "
+    "x-amz-object-lock-mode x-amz-object-lock-retain-until-date x-amz-object-lock-legal-hold " + " ".join(sse.OF_WRITES)
 )
 """Headers that are stored with an object and returned with it."""
 _PAGE: Final = "?prefix ?delimiter ?encoding-type"
@@ -144,7 +150,8 @@ _CORS_RULE: Final = (
     "CORSRule/ID CORSRule/AllowedHeader CORSRule/AllowedMethod CORSRule/AllowedOrigin CORSRule/ExposeHeader "
     "CORSRule/MaxAgeSeconds"
 )
-_DELETED: Final = "Object/Key Object/VersionId Object/ETag Object/LastModifiedTime Object/Size Quiet"
+_BYPASS: Final = "x-amz-bypass-governance-retention"
+_DELETED: Final = f"{_BYPASS} Object/Key Object/VersionId Object/ETag Object/LastModifiedTime Object/Size Quiet"
 _PART: Final = (
     "Part/PartNumber Part/ETag Part/ChecksumCRC32 Part/ChecksumCRC32C Part/ChecksumCRC64NVME Part/ChecksumSHA1 "
     "Part/ChecksumSHA256"
@@ -164,8 +171,8 @@ ROWS: Final = (
         "CreateBucket",
         "PUT bucket",
         lambda on: on.buckets.create,
-        "LocationConstraint Tags/Tag/Key Tags/Tag/Value x-amz-acl",
-        refuses=(GRANTS, LOCKED_BUCKETS, OWNERSHIP, NAMESPACES, IN_DIRECTORIES),
+        "LocationConstraint Tags/Tag/Key Tags/Tag/Value x-amz-bucket-object-lock-enabled x-amz-acl",
+        refuses=(GRANTS, OWNERSHIP, NAMESPACES, IN_DIRECTORIES),
         needs=OF_ANY_KEY,
     ),
     _row("HeadBucket", "HEAD bucket", lambda on: on.buckets.head, needs="s3:ListBucket"),
@@ -267,12 +274,6 @@ ROWS: Final = (
         needs="s3:GetEncryptionConfiguration",
     ),
     _row(
-        "GetObjectLockConfiguration",
-        "GET bucket object-lock",
-        _unset(errors.ObjectLockConfigurationNotFound),
-        needs="s3:GetBucketObjectLockConfiguration",
-    ),
-    _row(
         "GetPublicAccessBlock",
         "GET bucket publicAccessBlock",
         _unset(errors.NoSuchPublicAccessBlockConfiguration),
@@ -300,7 +301,7 @@ ROWS: Final = (
         "PUT object",
         lambda on: on.objects.put,
         f"body content-length if-match if-none-match {_STORED}",
-        refuses=(APPENDING, LOCKS, GRANTS, OTHER_CHECKSUMS),
+        refuses=(APPENDING, EVENT_HOLDS, GRANTS, OTHER_CHECKSUMS),
     ),
     _row(
         "CopyObject",
@@ -309,7 +310,7 @@ ROWS: Final = (
         f"if-match if-none-match {_STORED} {_SOURCE} x-amz-checksum-algorithm x-amz-metadata-directive "
         "x-amz-tagging-directive",
         (NO_ANNOTATIONS,),
-        (LOCKS, GRANTS),
+        (EVENT_HOLDS, GRANTS),
         given="x-amz-copy-source",
         needs="s3:PutObject",
     ),
@@ -318,17 +319,17 @@ ROWS: Final = (
         "POST bucket",
         lambda on: on.posts.post,
         f"body {_STORED}",
-        refuses=(LOCKS, GRANTS),
+        refuses=(EVENT_HOLDS, GRANTS),
         needs="s3:PutObject",
     ),
     _row(
         "DeleteObject",
         "DELETE object",
         lambda on: on.deletes.one,
-        "?versionId if-match x-amz-if-match-last-modified-time x-amz-if-match-size",
-        (MFA, GOVERNANCE),
+        f"?versionId if-match x-amz-if-match-last-modified-time x-amz-if-match-size {_BYPASS}",
+        (MFA,),
     ),
-    _row("DeleteObjects", "POST bucket delete", lambda on: on.deletes.many, _DELETED, (MFA, GOVERNANCE), needs=OF_EACH),
+    _row("DeleteObjects", "POST bucket delete", lambda on: on.deletes.many, _DELETED, (MFA,), needs=OF_EACH),
     _row(
         "GetObjectAttributes",
         "GET object attributes",
@@ -347,13 +348,39 @@ ROWS: Final = (
     _row("GetObjectTagging", "GET object tagging", lambda on: on.amendments.tags, "?versionId"),
     _row("PutObjectTagging", "PUT object tagging", lambda on: on.amendments.put_tags, f"?versionId {_TAGS}"),
     _row("DeleteObjectTagging", "DELETE object tagging", lambda on: on.amendments.delete_tags, "?versionId"),
+    # -- object lock
+    _row(
+        "GetObjectLockConfiguration",
+        "GET bucket object-lock",
+        lambda on: on.rules.object_lock,
+        needs="s3:GetBucketObjectLockConfiguration",
+    ),
+    _row(
+        "PutObjectLockConfiguration",
+        "PUT bucket object-lock",
+        lambda on: on.rules.put_object_lock,
+        "ObjectLockEnabled Rule/DefaultRetention/Mode Rule/DefaultRetention/Days Rule/DefaultRetention/Years",
+        (LOCK_TOKEN,),
+        (DEFAULT_EVENT_HOLD,),
+        needs="s3:PutBucketObjectLockConfiguration",
+    ),
+    _row("GetObjectRetention", "GET object retention", lambda on: on.locks.retention, "?versionId"),
+    _row(
+        "PutObjectRetention",
+        "PUT object retention",
+        lambda on: on.locks.put,
+        f"?versionId Mode RetainUntilDate {_BYPASS}",
+        refuses=(EVENT_RETENTION,),
+    ),
+    _row("GetObjectLegalHold", "GET object legal-hold", lambda on: on.locks.legal_hold, "?versionId"),
+    _row("PutObjectLegalHold", "PUT object legal-hold", lambda on: on.locks.put, "?versionId Status"),
     # -- uploads in parts
     _row(
         "CreateMultipartUpload",
         "POST object uploads",
         lambda on: on.multipart.create,
         f"{_STORED} x-amz-checksum-algorithm x-amz-checksum-type",
-        refuses=(LOCKS, GRANTS),
+        refuses=(EVENT_HOLDS, GRANTS),
         needs="s3:PutObject",
     ),
     _row(

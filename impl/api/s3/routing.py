@@ -16,8 +16,8 @@ _AT: Final[dict[Place, tuple[Row, ...]]] = {
 }
 _NOT_OFFERED: Final = frozenset((
     "abac", "analytics", "annotation", "append", "encryptionConfiguration", "intelligent-tiering", "inventory",
-    "legal-hold", "metadataAnnotationTable", "metadataConfiguration", "metadataInventoryTable", "metadataJournalTable",
-    "metadataTable", "metrics", "partNumber", "renameObject", "restore", "retention", "select", "session", "torrent",
+    "metadataAnnotationTable", "metadataConfiguration", "metadataInventoryTable", "metadataJournalTable",
+    "metadataTable", "metrics", "partNumber", "renameObject", "restore", "select", "session", "torrent",
 ))  # fmt: skip
 SUB_RESOURCES: Final = _NOT_OFFERED | {sub_resource for _, _, sub_resource in _AT if sub_resource}
 """All arguments that select an operation of S3, whether it is offered here or not."""

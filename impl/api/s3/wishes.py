@@ -5,7 +5,8 @@
 it may be a feature that a newer client relies on.
 
 Header names are in lower case here, and query arguments have a leading `?`. The elements of an XML body are named by
-their path below the root, such as `Object/Key`. `body` is any other body.
+their path below the root, such as `Object/Key`; `Object/*` is that element with all it contains.
+`body` is any other body.
 """
 
 from collections.abc import Mapping
@@ -41,7 +42,7 @@ def _named(start: str, names: str) -> tuple[str, ...]:
 
 PAYER: Final = Wishes(("x-amz-request-payer",), "nobody is charged for requests")
 MFA: Final = Wishes(("x-amz-mfa",), "MFA delete cannot be switched on")
-GOVERNANCE: Final = Wishes(("x-amz-bypass-governance-retention",), "nothing is retained")
+LOCK_TOKEN: Final = Wishes(("x-amz-bucket-object-lock-token",), "object lock can be enabled without a token")
 RESTORED: Final = Wishes(
     ("x-amz-optional-object-attributes",), "no object was ever restored, so there is nothing to say of that"
 )
@@ -61,14 +62,12 @@ DISPLAYED: Final = Wishes(
 ENCRYPTION_OF_READS: Final = Wishes(
     ("x-amz-server-side-encryption",), "only a write can choose how an object is encrypted", InvalidArgument
 )
-LOCKS: Final = Wishes(
-    _named(
-        "x-amz-object-lock-",
-        "mode retain-until-date legal-hold event-hold event-hold-duration-days event-hold-duration-years",
-    ),
-    "there is no object lock",
+EVENT_HOLDS: Final = Wishes(
+    _named("x-amz-object-lock-", "event-hold event-hold-duration-days event-hold-duration-years"),
+    "a retention ends at a date, not after an event",
 )
-LOCKED_BUCKETS: Final = Wishes(("x-amz-bucket-object-lock-enabled",), "there is no object lock", but="false")
+EVENT_RETENTION: Final = Wishes(("EventHold/*", "EventHoldDuration/*"), EVENT_HOLDS.why)
+DEFAULT_EVENT_HOLD: Final = Wishes(("Rule/DefaultRetention/DefaultEventHold/*",), EVENT_HOLDS.why)
 GRANTS: Final = Wishes(
     _named("x-amz-grant-", "full-control read read-acp write write-acp"),
     "only the ACLs private and public-read are kept; a bucket policy can grant anything",

@@ -22,8 +22,10 @@ from impl.model import (
     Stored,
     slot_of,
 )
+from impl.node.request import locks
 from impl.protocol.change import Change, Condition, apply, is_attempt_of
 from impl.protocol.events import Outcome
+from impl.protocol.retention import Clearance, QuorumTime
 
 NOW_MS = 1_700_000_000_000
 PIECE_BYTES = 64 * 1024
@@ -73,6 +75,10 @@ class NodeDouble:
         self.bodies_closed = 0
         self.break_after: int | None = None
         self.ends_early = False
+        self.now_ms = NOW_MS
+
+    def quorum_time(self) -> QuorumTime:
+        return QuorumTime(self.now_ms, self.now_ms)
 
     def lag(self) -> None:
         return None
@@ -118,18 +124,31 @@ class NodeDouble:
             digest.hexdigest(),
             size_bytes,
             content_type,
-            NOW_MS,
+            self.now_ms,
             inline,
             parts,
         )
         return self._change(path, change)
 
     async def delete(
-        self, path: str, *, condition: Condition, write_id: str | None, version: int = NULL_VERSION
+        self,
+        path: str,
+        *,
+        condition: Condition,
+        write_id: str | None,
+        version: int = NULL_VERSION,
+        bypass: bool = False,
     ) -> Written:
         self.calls.append(f"delete {path}")
         await self._pass()
-        change = Change("delete", write_id or self._token(), condition, updated_at_ms=NOW_MS, version=version)
+        change = Change(
+            "delete",
+            write_id or self._token(),
+            condition,
+            updated_at_ms=self.now_ms,
+            version=version,
+            clearance=Clearance(self.now_ms, bypass),
+        )
         return self._change(path, change)
 
     def check_room(self, path: str) -> None:
@@ -164,7 +183,7 @@ class NodeDouble:
                 stored.etag,
                 stored.size_bytes,
                 content_type,
-                NOW_MS,
+                self.now_ms,
                 stored.body,
                 stored.parts,
                 attributes,
@@ -172,21 +191,40 @@ class NodeDouble:
             ),
         )
 
-    async def mark(self, path: str, *, condition: Condition, write_id: str | None, versioned: bool) -> Written:
+    async def mark(
+        self, path: str, *, condition: Condition, write_id: str | None, versioned: bool, attributes: Attributes = ()
+    ) -> Written:
         self.calls.append(f"mark {path}")
         await self._pass()
         write_id = write_id or self._token()
-        return self._change(path, Change("mark", write_id, condition, updated_at_ms=NOW_MS, versioned=versioned))
+        return self._change(
+            path,
+            Change("mark", write_id, condition, updated_at_ms=self.now_ms, versioned=versioned, attributes=attributes),
+        )
 
     async def await_archive(self, path: str, head: Head) -> None:
         """There is no archive."""
 
     async def amend(
-        self, path: str, *, condition: Condition, write_id: str | None, version: int, attributes: Attributes
+        self,
+        path: str,
+        *,
+        condition: Condition,
+        write_id: str | None,
+        version: int,
+        attributes: Attributes,
+        bypass: bool = False,
     ) -> Written:
         self.calls.append(f"amend {path}")
         await self._pass()
-        change = Change("amend", write_id or self._token(), condition, attributes=attributes, version=version)
+        change = Change(
+            "amend",
+            write_id or self._token(),
+            condition,
+            attributes=attributes,
+            version=version,
+            clearance=Clearance(self.now_ms, bypass),
+        )
         return self._change(path, change)
 
     async def head(self, path: str) -> Head | None:
@@ -218,7 +256,7 @@ class NodeDouble:
             for path, head in sorted(self.heads.items(), key=lambda item: item[0].encode())
             if path.startswith(prefix)
             and (after is None or path.encode() > after.encode())
-            and (include_deleted or not head.deleted)
+            and (include_deleted or not head.deleted or (with_older and head.versions))
         ]
         return Listing(found[:limit], found[limit - 1][0] if len(found) > limit else None)
 
@@ -233,6 +271,8 @@ class NodeDouble:
     def _change(self, path: str, change: Change) -> Written:
         slot = self.locate(path)[0]
         result = apply(change, self.heads.get(path))
+        if result.is_forbidden:
+            raise locks.refusal(path, change, result.lock)
         if result.head is not None:
             self.heads[path] = result.head
         reported = result.applied or result.head

@@ -31,6 +31,7 @@ from impl.api.s3.wire.tags import BUCKET_TAGS_MAX, check_tags
 from impl.doors import Clock
 from impl.model import Stored
 from impl.protocol.change import Condition
+from impl.rules.object_lock import ObjectLockConfiguration
 
 RESERVED: Final = frozenset({"internal"})
 """Names that are the start of another API's URLs."""
@@ -74,8 +75,10 @@ class Buckets:
         owner = call.verified.identity.owner
         now_ms = self._clock.now_ms()
         creation_id = f"{now_ms:x}-{call.request.request_id}"
-        documents = Documents(tags=check_tags(configuration.tags, BUCKET_TAGS_MAX))
+        documents = Documents(tags=check_tags(configuration.tags, BUCKET_TAGS_MAX), object_lock=_object_lock(call))
         bucket = Bucket(name, now_ms, owner, self._region, acl=acl, documents=documents, creation_id=creation_id)
+        if documents.object_lock is not None:
+            bucket = msgspec.structs.replace(bucket, versioning="Enabled")
         body = registers.body(bucket)
         written = await self._node.write(
             registers.path_of(name),
@@ -120,6 +123,7 @@ class Buckets:
         if there.owner != wanted.owner:
             raise BucketAlreadyExists(BucketName=wanted.name)
         has_all = (not has_acl or there.acl is wanted.acl) and wanted.documents.tags in ((), there.documents.tags)
+        has_all &= wanted.documents.object_lock is None or there.documents.object_lock is not None
         if self._region != "us-east-1" or not has_all:
             raise BucketAlreadyOwnedByYou(BucketName=wanted.name)
 
@@ -180,3 +184,11 @@ class Buckets:
         """GetBucketLocation. An empty location means us-east-1."""
         region = call.found.region
         return xml_answer(xml.location_constraint(region))
+
+
+def _object_lock(call: Call) -> ObjectLockConfiguration | None:
+    name = "x-amz-bucket-object-lock-enabled"
+    asked = call.headers.get(name, "false").lower()
+    if asked not in ("true", "false"):
+        raise InvalidArgument(f"{name} is {asked[:80]!r}; use true or false", ArgumentName=name)
+    return ObjectLockConfiguration("Enabled") if asked == "true" else None

@@ -18,8 +18,13 @@ from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.call import Call, owner_of, xml_answer
 from impl.api.s3.wire import metadata, xml, xml_requests
 from impl.api.s3.wire.cors import check_rules
-from impl.api.s3.wire.errors import NoSuchBucketPolicy, NoSuchCORSConfiguration, NoSuchTagSet, OperationAborted
-from impl.api.s3.wire.shapes import CorsRule, Tag
+from impl.api.s3.wire.errors import (
+    InvalidBucketState,
+    NoSuchBucketPolicy,
+    NoSuchCORSConfiguration,
+    NoSuchTagSet,
+    OperationAborted,
+)
 from impl.api.s3.wire.tags import BUCKET_TAGS_MAX
 from impl.doors import Clock
 from impl.errors import Overloaded
@@ -72,11 +77,11 @@ class Configuration:
         """PutBucketPolicy."""
         document = await call.document()
         policies.parse(document, call.bucket)
-        return await self._put_documents(call, 204, policy=document.decode())
+        return await self.put_documents(call, 204, policy=document.decode())
 
     async def delete_policy(self, call: Call) -> Answer:
         """DeleteBucketPolicy."""
-        return await self._put_documents(call, 204, policy="")
+        return await self.put_documents(call, 204, policy="")
 
     async def cors(self, call: Call) -> Answer:
         """GetBucketCors."""
@@ -88,11 +93,11 @@ class Configuration:
         """PutBucketCors."""
         rules = xml_requests.cors_configuration(await call.document())
         check_rules(rules)
-        return await self._put_documents(call, 200, cors=rules)
+        return await self.put_documents(call, 200, cors=rules)
 
     async def delete_cors(self, call: Call) -> Answer:
         """DeleteBucketCors."""
-        return await self._put_documents(call, 204, cors=())
+        return await self.put_documents(call, 204, cors=())
 
     async def tagging(self, call: Call) -> Answer:
         """GetBucketTagging."""
@@ -103,23 +108,14 @@ class Configuration:
     async def put_tagging(self, call: Call) -> Answer:
         """PutBucketTagging."""
         tags = xml_requests.tagging(await call.document(), BUCKET_TAGS_MAX)
-        return await self._put_documents(call, 204, tags=tags)
+        return await self.put_documents(call, 204, tags=tags)
 
     async def delete_tagging(self, call: Call) -> Answer:
         """DeleteBucketTagging."""
-        return await self._put_documents(call, 204, tags=())
+        return await self.put_documents(call, 204, tags=())
 
-    async def _put_documents(
-        self,
-        call: Call,
-        status: int,
-        *,
-        policy: str | None = None,
-        cors: tuple[CorsRule, ...] | None = None,
-        tags: tuple[Tag, ...] | None = None,
-    ) -> Answer:
-        """Replace the given documents."""
-        given = {name: one for name, one in (("policy", policy), ("cors", cors), ("tags", tags)) if one is not None}
+    async def put_documents(self, call: Call, status: int, **given: object) -> Answer:
+        """Replace these fields of the bucket's `Documents`, and answer with this status."""
 
         def edit(bucket: Bucket) -> Bucket:
             documents = msgspec.structs.replace(bucket.documents, **given)
@@ -140,6 +136,7 @@ class Configuration:
             if not found.is_same(call.found):
                 raise OperationAborted()
             changed = edit(found)
+            _check_versioning(changed)
             body = registers.body(changed)
             written = await self._node.write(
                 registers.path_of(found.name),
@@ -153,6 +150,12 @@ class Configuration:
                 return Answer(status)
             found = await self._buckets.require(call.bucket)
         raise Overloaded(f"the bucket {call.bucket!r} is being changed too often; try again")
+
+
+def _check_versioning(bucket: Bucket) -> None:
+    """Checked on the bucket as it is written, so that two concurrent changes cannot break it together."""
+    if bucket.documents.object_lock is not None and not bucket.is_versioned:
+        raise InvalidBucketState("Versioning must be Enabled on a bucket with an Object Lock configuration.")
 
 
 def _policy_of(call: Call) -> str:

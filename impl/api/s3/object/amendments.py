@@ -42,7 +42,7 @@ class Amendments:
         wanted = metadata.requested_acl(
             call.headers, await call.document(required=False), owner_of(call.found.owner).id
         )
-        return Answer(200, await self._amended(call, wanted, lambda kept: metadata.with_acl(kept, wanted)))
+        return Answer(200, await self.amended(call, wanted, lambda kept: metadata.with_acl(kept, wanted)))
 
     async def tags(self, call: Call) -> Answer:
         """GetObjectTagging."""
@@ -54,13 +54,13 @@ class Amendments:
         """PutObjectTagging."""
         requested = xml_requests.tagging(await call.document(), OBJECT_TAGS_MAX)
         tags = check_tags(requested, OBJECT_TAGS_MAX)
-        return Answer(200, await self._amended(call, tags, lambda kept: metadata.with_tags(kept, tags)))
+        return Answer(200, await self.amended(call, tags, lambda kept: metadata.with_tags(kept, tags)))
 
     async def delete_tags(self, call: Call) -> Answer:
         """DeleteObjectTagging."""
-        return Answer(204, await self._amended(call, (), lambda kept: metadata.with_tags(kept, ())))
+        return Answer(204, await self.amended(call, (), lambda kept: metadata.with_tags(kept, ())))
 
-    async def _amended(self, call: Call, wanted: object, change: Callable[[Attributes], Attributes]) -> HeaderPairs:
+    async def amended(self, call: Call, wanted: object, change: Callable[[Attributes], Attributes]) -> HeaderPairs:
         """Change a version's attributes. Returns its answer headers. Raises Overloaded after too many conflicts.
 
         All attempts share one write id, so at most one takes effect, even if the client retries.
@@ -76,6 +76,7 @@ class Amendments:
                     write_id=write_id,
                     version=head.version,
                     attributes=change(head.attributes),
+                    bypass=call.bypasses_governance(call.key),
                 )
                 if written.outcome in ("applied", "replayed"):
                     return versions.headers_of_write(call.found, written)

@@ -111,7 +111,8 @@ class Deletes:
     ) -> Written:
         path, bucket = object_path(call.bucket, key), call.found
         if version is not None:
-            return await self._node.delete(path, condition=condition, write_id=write_id, version=version)
+            bypass = call.bypasses_governance(key)
+            return await self._node.delete(path, condition=condition, write_id=write_id, version=version, bypass=bypass)
         written = await delete_current(self._node, bucket, path, condition=condition, write_id=write_id)
         if written.marker and written.outcome != "refused":
             await self._buckets.guard.settle(bucket, path, written, call.request.request_id)

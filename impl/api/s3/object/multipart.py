@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 
 from impl.access.bucket import Bucket
-from impl.api import conditions
+from impl.api import conditions, retention
 from impl.api.http.exchange import Answer
 from impl.api.node_face import Made, ObjectNode
 from impl.api.s3 import documents, versions
@@ -28,7 +28,7 @@ from impl.api.s3.object.upload_registers import (
     start_of,
     upload_path,
 )
-from impl.api.s3.wire import checksums, metadata, shapes, upload_checksums, xml, xml_requests
+from impl.api.s3.wire import checksums, lock_headers, metadata, shapes, upload_checksums, xml, xml_requests
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, Checksum, ChecksumType
 from impl.api.s3.wire.errors import (
@@ -84,6 +84,7 @@ class Multipart:
         bucket = call.found
         seed = f"{self._node.cluster_id} {call.request.request_id} {self._clock.now_ms()}"
         upload_id = id_start(bucket.creation_id) + hashlib.sha256(seed.encode()).hexdigest()[:32]
+        attributes += lock_headers.of_upload(call.headers)
         attributes += ((_OWNER, call.verified.identity.owner),)
         attributes += upload_checksums.of_kind(kind)
         if (key := (await self._keys.for_write(call)).data_key) is not None:
@@ -203,6 +204,7 @@ class Multipart:
             versions.check_room(head, len(refs), _with_checksum(write_id, checksum))
         kept = upload_checksums.without_kind(tuple(pair for pair in upload.attributes if pair[0] != _OWNER))
         kept = await self._keys.completed(kept, zip((part.number for part in listed), sizes, strict=True))
+        kept = retention.with_default(self._node, call.found, lock_headers.completed(kept))
         written = await self._node.write(
             call.path,
             Stored(None, refs, sum(sizes), etag),

@@ -6,7 +6,7 @@ import msgspec
 
 from impl.access.actions import action_on
 from impl.access.auth import Payload, PayloadKind
-from impl.api import conditions
+from impl.api import conditions, retention
 from impl.api.encryption.envelope import DataKey
 from impl.api.encryption.streams import Content
 from impl.api.http.exchange import Answer, HeaderPairs
@@ -22,8 +22,9 @@ from impl.api.s3.call import (
     refusal_of_condition,
     xml_answer,
 )
+from impl.api.s3.object import state_headers
 from impl.api.s3.object.object_keys import ObjectKeys, covering_encryption, encryption_headers, revealed
-from impl.api.s3.wire import metadata, shapes, sse, xml
+from impl.api.s3.wire import lock_headers, metadata, shapes, sse, xml
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, Checksum, Declared, algorithm_named
 from impl.api.s3.wire.errors import (
@@ -108,6 +109,7 @@ class Objects:
 
         Without a `write_id`, a retry is recognised by the object that it would create.
         """
+        attributes += lock_headers.of_request(call.headers)
         if write_id is None:
             write_id = call.write_id(stored.etag, stored.size_bytes, content_type, attributes, condition)
         if call.data_key is not None:
@@ -122,7 +124,7 @@ class Objects:
             condition=condition,
             write_id=write_id,
             content_type=content_type,
-            attributes=attributes,
+            attributes=retention.with_default(self._node, call.found, attributes),
             versioned=call.found.is_versioned,
         )
         refuse(call.key, condition, written)
@@ -173,6 +175,7 @@ class Objects:
             for argument, name in _OVERRIDES.items()
             if argument in call.arguments
         }
+        content_headers |= state_headers.of_read(call, head)
         if parts:
             content_headers["x-amz-mp-parts-count"] = str(parts)
         if span is not None:

@@ -78,7 +78,13 @@ class Breaks(NodeDouble):
     """A node on which one key cannot be deleted because of an unexpected error."""
 
     async def delete(
-        self, path: str, *, condition: Condition, write_id: str | None, version: int = NULL_VERSION
+        self,
+        path: str,
+        *,
+        condition: Condition,
+        write_id: str | None,
+        version: int = NULL_VERSION,
+        bypass: bool = False,
     ) -> Written:
         if path.endswith("/broken"):
             raise ZeroDivisionError

@@ -31,7 +31,13 @@ class LosesItsQuorum(NodeDouble):
         return await super().head(path)
 
     async def delete(
-        self, path: str, *, condition: Condition, write_id: str | None, version: int = NULL_VERSION
+        self,
+        path: str,
+        *,
+        condition: Condition,
+        write_id: str | None,
+        version: int = NULL_VERSION,
+        bypass: bool = False,
     ) -> Written:
         if self.is_alone and path.startswith(UPLOADS_START):
             raise NoQuorum("alone")

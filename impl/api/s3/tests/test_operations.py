@@ -1,6 +1,7 @@
 """Every operation in AWS's model is served or refused, and each of its inputs is classified."""
 
 from collections.abc import Iterator
+from fnmatch import fnmatchcase
 from typing import Any
 from urllib.parse import quote
 
@@ -95,6 +96,7 @@ def test_every_input_of_an_operation_is_honoured_harmless_or_refused(row: Row) -
     if row.name in NOT_AWS:
         return
     known = set(inputs(row.name))
+    refused |= {name for name in known for whole in refused if fnmatchcase(f"{name}/", whole)}
     assert not known - honoured - harmless - refused, "unclassified: say in the operation's row what becomes of these"
     assert honoured - EVERYWHERE - known <= NOT_IN_MODEL
 
@@ -182,7 +184,21 @@ def test_an_element_of_a_body_that_is_not_granted_fails_the_request_and_changes_
             method = MODEL.operation_model(operation).http["method"]
             assert (await face.request(method, path, query, document)).error == error, (operation, parameters)
             assert face.node.heads == before, (operation, parameters)
-        assert sent >= ELEMENTS
+        assert sent >= {element for element in ELEMENTS if not element[1].endswith("/*")}
+
+    run(story)
+
+
+def test_an_element_that_is_refused_with_all_it_contains_is_named_in_the_error() -> None:
+    async def story(face: Face) -> None:
+        for row, name in REFUSED:
+            if name.endswith("/*"):
+                shape = MODEL.operation_model(row.name).input_shape
+                root = shape.members[shape.serialization["payload"]].serialization["name"]
+                path = [root, *name.split("/")[:-1]]
+                body = "".join([*(f"<{each}>" for each in path), *(f"</{each}>" for each in reversed(path))])
+                answer = await face.request(**request_with(row, "user-agent"), body=body.encode())
+                assert answer.error == "NotImplemented" and name[:-2] in answer.body.decode(), (row.name, name)
 
     run(story)
 

@@ -22,6 +22,7 @@ NODE_ERRORS: Final[dict[type[AmberioError], Row]] = {
     node.DigestMismatch: Row("BadDigest", 400),
     node.MalformedRequest: Row("BadRequest", 400),
     node.Unauthorised: Row("AccessDenied", 403),
+    node.Locked: Row("AccessDenied", 403),
     node.NeverWritten: Row("NoSuchKey", 404),
     node.NoSuchRoute: Row("InvalidURI", 400),
     node.MethodNotAllowed: Row("MethodNotAllowed", 405),

@@ -136,6 +136,11 @@ class InvalidBucketName(S3Error):
     remedy = "Use 3 to 63 lower-case letters, digits, dots and hyphens."
 
 
+class InvalidBucketState(S3Error):
+    code, status, message = "InvalidBucketState", 409, "The request is not valid for the current state of the bucket."
+    remedy = "Enable versioning first, and keep it enabled: object lock and replication need it."
+
+
 class InvalidDigest(S3Error):
     code, status = "InvalidDigest", 400
     message = "The Content-MD5 or checksum value that you specified is not valid."
@@ -177,6 +182,12 @@ class InvalidPolicyDocument(S3Error):
 class InvalidRange(S3Error):
     code, status, message = "InvalidRange", 416, "The requested range is not satisfiable"
     remedy = "Ask for bytes that the object has."
+
+
+class InvalidRetentionPeriod(S3Error):
+    code, status = "InvalidRetentionPeriod", 400
+    message = "The default retention period must be between one day and 100 years."
+    remedy = "Correct `Days` or `Years`."
 
 
 class InvalidStorageClass(S3Error):
@@ -268,6 +279,12 @@ class NoSuchKey(S3Error):
     remedy = "Check the key; it may have been deleted."
 
 
+class NoSuchObjectLockConfiguration(S3Error):
+    code, status = "NoSuchObjectLockConfiguration", 404
+    message = "The specified object does not have a ObjectLock configuration"
+    remedy = "None is needed: the version has no retention, or never had a legal hold."
+
+
 class NoSuchLifecycleConfiguration(S3Error):
     code, status = "NoSuchLifecycleConfiguration", 404
     message = "The lifecycle configuration does not exist"
@@ -316,7 +333,7 @@ class NotImplementedByS3(S3Error):
 class ObjectLockConfigurationNotFound(S3Error):
     code, status = "ObjectLockConfigurationNotFoundError", 404
     message = "Object Lock configuration does not exist for this bucket"
-    remedy = "None is needed: no bucket has one here."
+    remedy = "Enable [object lock](object-lock.md) if you need it."
 
 
 class OperationAborted(S3Error):

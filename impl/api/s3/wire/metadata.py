@@ -21,7 +21,7 @@ from impl.api.s3.wire.errors import (
 )
 from impl.api.s3.wire.shapes import CannedAcl, Tag
 from impl.api.s3.wire.tags import tags_of_header
-from impl.model import OF_ENCRYPTION, Attributes
+from impl.model import OF_ENCRYPTION, STATE_START, Attributes
 
 CONTENT_TYPE_DEFAULT: Final = "binary/octet-stream"
 USER_METADATA_BYTES_MAX: Final = 2048
@@ -180,9 +180,9 @@ def part_sizes(attributes: Attributes) -> list[int]:
 
 
 def without_checksum(attributes: Attributes) -> Attributes:
-    """The attributes that a copy inherits: all but checksums, part sizes, the envelope and the ACL."""
+    """The attributes that a copy inherits: all but checksums, part sizes, the envelope, the ACL and the state."""
     gone = {CHECKSUM_TYPE, _PART_SIZES, _ACL, *OF_ENCRYPTION, *(algorithm.header for algorithm in Algorithm)}
-    return tuple(pair for pair in attributes if pair[0] not in gone)
+    return tuple(pair for pair in attributes if pair[0] not in gone and pair[0][0] != STATE_START)
 
 
 def header_pairs(attributes: Attributes, with_checksum: bool) -> Iterable[tuple[str, str]]:
@@ -190,7 +190,7 @@ def header_pairs(attributes: Attributes, with_checksum: bool) -> Iterable[tuple[
     shown = attributes if with_checksum else without_checksum(attributes)
     tags = len(tags_of(attributes))
     count = ((TAGGING_COUNT, str(tags)),) if tags else ()
-    return (*(pair for pair in shown if pair[0] not in _NOT_SHOWN), *count)
+    return (*(pair for pair in shown if pair[0] not in _NOT_SHOWN and pair[0][0] != STATE_START), *count)
 
 
 def storage_class(attributes: Attributes) -> str:

@@ -36,6 +36,10 @@ class Stop(Line, tag=True, gc=False, kw_only=True):
     pass
 
 
+class Guard(Line, tag=True, gc=False, kw_only=True):
+    """A decision of object lock, which is no step of the register. `spec/retention.toml` replays it."""
+
+
 class Scan(Line, tag=True, gc=False, kw_only=True):
     """A replica's answer to a list. It is checked by `checker/history/scans.py`, for simulated runs, too."""
 
@@ -294,7 +298,20 @@ AnyRegisterLine = (
     | Read
 )
 AnyLine = (
-    Start | Stop | Scan | List | AnyRegisterLine | Look | Ship | Shipped | Confirm | Settle | Doubt | Evict | Answer
+    Start
+    | Stop
+    | Guard
+    | Scan
+    | List
+    | AnyRegisterLine
+    | Look
+    | Ship
+    | Shipped
+    | Confirm
+    | Settle
+    | Doubt
+    | Evict
+    | Answer
 )
 _DECODER: Final = msgspec.json.Decoder(AnyLine)
 

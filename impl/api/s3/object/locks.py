@@ -1,0 +1,92 @@
+"""The retention and the legal hold of a version ("Locking objects with Object Lock", Amazon S3 User Guide).
+
+These operations only ask for a lock. Whether it may replace the present one is decided in `impl/protocol/retention.py`.
+"""
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from impl.api.http.exchange import Answer
+from impl.api.s3 import documents
+from impl.api.s3.call import Call, xml_answer
+from impl.api.s3.object.amendments import Amendments
+from impl.api.s3.object.objects import Objects
+from impl.api.s3.wire import lock_headers, xml_structs
+from impl.api.s3.wire.errors import InvalidArgument, InvalidRequest, MalformedXML, NoSuchObjectLockConfiguration
+from impl.api.s3.wire.text import iso_time
+from impl.api.s3.wishes import EVENT_RETENTION
+from impl.model import Attributes
+from impl.protocol.retention import Lock, lock_of, with_lock
+from impl.rules.object_lock import LegalHold, Retention
+
+IN_DOCUMENT: Final = frozenset({"PutObjectRetention", "PutObjectLegalHold"})
+"""The operations that have the lock in their body. They are admitted and served after `with_document`."""
+
+
+class Locks:
+    """The operations on the lock of a version."""
+
+    def __init__(self, objects: Objects, amendments: Amendments) -> None:
+        self._objects = objects
+        self._amendments = amendments
+
+    async def retention(self, call: Call) -> Answer:
+        """GetObjectRetention."""
+        lock = await self._lock(call)
+        if lock.mode is None:
+            raise NoSuchObjectLockConfiguration()
+        return xml_answer(xml_structs.write(Retention(lock.mode, xml_structs.moment_of(iso_time(lock.until_ms)))))
+
+    async def legal_hold(self, call: Call) -> Answer:
+        """GetObjectLegalHold."""
+        lock = await self._lock(call)
+        if lock.hold is None:
+            raise NoSuchObjectLockConfiguration()
+        return xml_answer(xml_structs.write(LegalHold(lock.hold)))
+
+    async def put(self, call: Call) -> Answer:
+        """PutObjectRetention and PutObjectLegalHold: each leaves the other half of the lock as it is."""
+        _check_enabled(call)
+        wanted = lock_headers.requested(call.headers)
+
+        def relocked(attributes: Attributes) -> Attributes:
+            old = lock_of(attributes)
+            new = replace(old, hold=wanted.hold) if wanted.hold else replace(wanted, hold=old.hold)
+            return with_lock(attributes, new)
+
+        return Answer(200, await self._amendments.amended(call, wanted, relocked))
+
+    async def _lock(self, call: Call) -> Lock:
+        _check_enabled(call)
+        return lock_of((await self._objects.head(call)).attributes)
+
+
+async def with_document(call: Call) -> Call:
+    """The call with the lock in its body as headers, where the conditions of policies see it. Raises MalformedXML."""
+    if "legal-hold" in call.arguments:
+        hold = await documents.read_as(call, LegalHold)
+        return replace(call, headers={**call.headers, lock_headers.HOLD: hold.status})
+    retention = await documents.read_as(call, Retention, EVENT_RETENTION)
+    until = retention.retain_until_date
+    if (retention.mode is None) != (until is None):
+        raise MalformedXML("A retention has both Mode and RetainUntilDate, or neither.")
+    lock = Lock(retention.mode, xml_structs.epoch_ms(until) if until else 0)
+    return replace(call, headers=call.headers | lock_headers.of_retention(lock))
+
+
+def check_requested(call: Call, now_ms: int) -> None:
+    """Raises AccessDenied, InvalidRequest or InvalidArgument unless the lock in the headers may be asked for."""
+    lock = lock_headers.requested(call.headers)
+    if lock.hold is not None:
+        call.require("s3:PutObjectLegalHold", call.key)
+    if lock.mode is not None:
+        call.require("s3:PutObjectRetention", call.key)
+    _check_enabled(call)
+    if lock.mode is not None and lock.until_ms <= now_ms:
+        raise InvalidArgument("The retain until date must be in the future!", ArgumentValue=iso_time(lock.until_ms))
+
+
+def _check_enabled(call: Call) -> None:
+    if call.found.documents.object_lock is None:
+        raise InvalidRequest("Bucket is missing Object Lock Configuration")

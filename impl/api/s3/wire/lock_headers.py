@@ -1,0 +1,53 @@
+"""The lock of a version in the headers of requests and answers. Pure."""
+
+from collections.abc import Mapping
+from typing import Final, cast, get_args
+
+from impl.api.s3.wire.errors import InvalidArgument
+from impl.api.s3.wire.text import iso_time
+from impl.api.s3.wire.xml_structs import epoch_ms, moment_of
+from impl.model import Attributes
+from impl.protocol.retention import Hold, Lock, Mode, with_lock
+
+MODE: Final = "x-amz-object-lock-mode"
+UNTIL: Final = "x-amz-object-lock-retain-until-date"
+HOLD: Final = "x-amz-object-lock-legal-hold"
+
+
+def are_in(headers: Mapping[str, str]) -> bool:
+    """Does a request ask for a lock?"""
+    return MODE in headers or UNTIL in headers or HOLD in headers
+
+
+def requested(headers: Mapping[str, str]) -> Lock:
+    """The lock that a request asks for. Raises InvalidArgument."""
+    mode, until, hold = headers.get(MODE), headers.get(UNTIL), headers.get(HOLD)
+    if (mode is None) != (until is None):
+        raise InvalidArgument(f"{UNTIL} and {MODE} must both be supplied", ArgumentName=UNTIL if mode else MODE)
+    for name, value, allowed in ((MODE, mode, get_args(Mode)), (HOLD, hold, get_args(Hold))):
+        if value is not None and value not in allowed:
+            raise InvalidArgument(f"{name} is {value[:80]!r}; use {' or '.join(allowed)}", ArgumentName=name)
+    moment = moment_of(until or "")
+    if until is not None and moment is None:
+        raise InvalidArgument(f"{UNTIL} is {until[:80]!r}; use ISO 8601: 2030-01-31T00:00:00Z", ArgumentName=UNTIL)
+    return Lock(cast(Mode | None, mode), epoch_ms(moment) if moment else 0, cast(Hold | None, hold))
+
+
+def of_request(headers: Mapping[str, str]) -> Attributes:
+    """The attributes that store the requested lock. Raises InvalidArgument."""
+    return with_lock((), requested(headers)) if are_in(headers) else ()
+
+
+def of_upload(headers: Mapping[str, str]) -> Attributes:
+    """The attributes in which an upload remembers the requested lock, without being locked itself."""
+    return tuple((name, headers[name]) for name in (MODE, UNTIL, HOLD) if name in headers)
+
+
+def completed(upload: Attributes) -> Attributes:
+    """An upload's attributes for its object: the lock that they remember takes effect."""
+    return (*(pair for pair in upload if pair[0] not in (MODE, UNTIL, HOLD)), *of_request(dict(upload)))
+
+
+def of_retention(lock: Lock) -> dict[str, str]:
+    """The headers that describe a lock's retention."""
+    return {MODE: lock.mode, UNTIL: iso_time(lock.until_ms)} if lock.mode else {}

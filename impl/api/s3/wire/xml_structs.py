@@ -1,0 +1,105 @@
+"""Reads and writes XML documents whose schema is a msgspec Struct. Pure.
+
+The root has the name of the struct's class, and each field is a child with the field's encoded name. A tuple is a
+child that may be repeated, and None one that is absent. Reading is as strict as in `xml_requests.py`.
+"""
+
+from collections.abc import Iterator, Mapping
+from datetime import UTC, datetime, timedelta
+from functools import cache
+from typing import Final, TypeVar
+from xml.etree.ElementTree import Element
+
+import msgspec
+from msgspec import inspect
+
+from impl.api.s3.wire.errors import NotImplementedByS3
+from impl.api.s3.wire.text import iso_time, xml_text
+from impl.api.s3.wire.xml import _document
+from impl.api.s3.wire.xml_requests import _children, _malformed, _parse, _rooted, _text
+
+BYTES_MAX: Final = 256 * 1024
+ELEMENTS_MAX: Final = 10_000
+_EPOCH: Final = datetime.fromtimestamp(0, UTC)
+
+T = TypeVar("T", bound=msgspec.Struct)
+_schema = cache(inspect.type_info)
+
+
+def read(body: bytes, kind: type[T], refused: Mapping[str, str] | None = None) -> T:
+    """The document as a struct. Raises MalformedXML.
+
+    Raises NotImplementedByS3 for an element whose path, such as `Rule/Name`, is in `refused` with the reason.
+    """
+    root = _rooted(_parse(body, BYTES_MAX, ELEMENTS_MAX), kind.__name__)
+    for path, why in (refused or {}).items():
+        if root.find("/".join(f"{{*}}{name}" for name in path.split("/"))) is not None:
+            raise NotImplementedByS3(f"{path} is not offered here: {why}.")
+    try:
+        return msgspec.convert(_value(root, _schema(kind)), kind, strict=False)
+    except msgspec.ValidationError as error:
+        raise _malformed(str(error)[:300]) from None
+
+
+def write(document: msgspec.Struct) -> bytes:
+    """The struct as a document."""
+    return _document(type(document).__name__, *_elements(document))
+
+
+def moment_of(text: str) -> datetime | None:
+    """An ISO 8601 time since 1970 in UTC, which is also the default zone; None if the text is not one."""
+    try:
+        moment = datetime.fromisoformat(text.strip())
+        moment = moment.astimezone(UTC) if moment.tzinfo else moment.replace(tzinfo=UTC)
+    except (ValueError, OverflowError):
+        return None
+    return moment if moment >= _EPOCH else None
+
+
+def epoch_ms(moment: datetime) -> int:
+    """Milliseconds since the epoch, without the rounding errors of `timestamp`."""
+    return (moment - _EPOCH) // timedelta(milliseconds=1)
+
+
+def _value(element: Element, schema: inspect.Type) -> object:
+    match schema:
+        case inspect.UnionType(types=(inner, *_)) | inspect.VarTupleType(item_type=inner):
+            return _value(element, inner)
+        case inspect.StructType():
+            return dict(_fields(element, schema))
+        case inspect.StrType():
+            return _text(element)
+        case inspect.DateTimeType():
+            if (moment := moment_of(_text(element))) is None:
+                raise _malformed(f"{_text(element)[:80]!r} is not a time such as 2030-01-31T00:00:00Z")
+            return moment
+    if (text := _text(element).strip()).lower() == "null":  # msgspec would take it for an absent element
+        raise _malformed("null is not a value")
+    return text
+
+
+def _fields(element: Element, schema: inspect.StructType) -> Iterator[tuple[str, object]]:
+    repeats = {field.encode_name: isinstance(field.type, inspect.VarTupleType) for field in schema.fields}
+    children = _children(element, repeats)
+    for field in schema.fields:
+        if values := [_value(child, field.type) for child in children[field.encode_name]]:
+            yield field.encode_name, values if repeats[field.encode_name] else values[0]
+
+
+def _elements(parent: msgspec.Struct) -> Iterator[str]:
+    for field in msgspec.structs.fields(parent):
+        value = getattr(parent, field.name)
+        for each in value if isinstance(value, tuple) else (value,):
+            if each is not None:
+                yield f"<{field.encode_name}>{_content(each)}</{field.encode_name}>"
+
+
+def _content(value: object) -> str:
+    match value:
+        case msgspec.Struct():
+            return "".join(_elements(value))
+        case datetime():
+            return iso_time(epoch_ms(value))
+        case bool():
+            return str(value).lower()
+    return xml_text(str(value))

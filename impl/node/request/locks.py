@@ -1,0 +1,37 @@
+"""Reports what the change function has decided about a locked version: to the trace, and to the client."""
+
+from datetime import UTC, datetime
+
+from impl.errors import AmberioError, Locked, NoQuorum
+from impl.protocol import events
+from impl.protocol.change import Change, Result
+from impl.protocol.retention import NO_LOCK, Lock, lock_of
+
+
+def guard_event(path: str, change: Change, result: Result) -> events.Guard:
+    """The event of a change that has met a lock."""
+    wanted = lock_of(change.attributes) if change.keeps_version else NO_LOCK
+    return events.Guard(
+        path=path,
+        version=change.version,
+        removes=not change.keeps_version,
+        mode=wanted.mode or "none",
+        until_ms=wanted.until_ms,
+        quorum_time_ms=change.clearance.time_ms,
+        bypass=change.clearance.bypass,
+        is_allowed=not result.is_forbidden,
+        was_mode=result.lock.mode or "none",
+        was_until_ms=result.lock.until_ms,
+        was_held=result.lock.hold == "ON",
+    )
+
+
+def refusal(path: str, change: Change, lock: Lock) -> AmberioError:
+    """The error for a change that this lock forbids. It begins with S3's words, which some clients look for."""
+    start = f"Access Denied because object protected by object lock: this version of {path!r}"
+    if lock.hold == "ON" and not change.keeps_version:
+        return Locked(f"{start} is under a legal hold")
+    if not change.makes and not change.clearance.time_ms:
+        return NoQuorum(f"too few nodes have reported their time to judge the retention of {path!r}; try again")
+    until = datetime.fromtimestamp(lock.until_ms // 1000, UTC)
+    return Locked(f"{start} is retained in {lock.mode} mode until {until:%Y-%m-%d %H:%M:%S} UTC")
