@@ -31,6 +31,8 @@ nav:
       - Connect an S3 client: clients.md
       - Manage access: access.md
       - Encrypt objects: encryption.md
+      - Use gRPC: grpc.md
+      - Monitor: monitoring.md
       - Connect nodes: nodes.md
       - Restart and reload: restarts.md
       - Upgrade: upgrade.md

@@ -111,12 +111,30 @@ S3_ERRORS: Final = Counter("amberio_s3_errors", "S3 requests answered with an er
 HTTP_IN_FLIGHT: Final = Gauge("amberio_http_in_flight", "Requests that are being answered.")
 HTTP_UNREAD_BYTES: Final = Gauge("amberio_http_unread_bytes", "Memory for bodies that have arrived and wait.")
 HTTP_CONNECTIONS: Final = Gauge("amberio_http_connections", "Open client connections.")
+GRPC_CALL_SECONDS: Final = Histogram(
+    "amberio_grpc_call_seconds",
+    "Time from a gRPC call to its status. The S3 requests that it makes are counted above, too.",
+    ("method", "code"),
+    bounds_s=HTTP_REQUEST_SECONDS.bounds_s,
+)
+GRPC_IN_FLIGHT: Final = Gauge("amberio_grpc_in_flight", "gRPC calls that are being answered.")
+GRPC_CONNECTIONS: Final = Gauge("amberio_grpc_connections", "Open client connections that speak gRPC.")
 
 # -- the process
 
 RESIDENT_BYTES: Final = Gauge("process_resident_memory_bytes", "Memory in use.")
 RESIDENT_PEAK_BYTES: Final = Gauge("process_resident_memory_peak_bytes", "Most memory ever in use.")
 CPU_SECONDS: Final = Counter("process_cpu_seconds", "CPU time of the process, user and system.")
+START_TIME_SECONDS: Final = Gauge("process_start_time_seconds", "When the node began to serve, since 1970.")
+OPEN_FDS: Final = Gauge("process_open_fds", "Open files and sockets.")
+MAX_FDS: Final = Gauge("process_max_fds", "The limit on open files and sockets.")
+PYTHON_GC: Final = Counter("python_gc_collections", "Runs of Python's garbage collector.", ("generation",))
+LOOP_DELAY_SECONDS: Final = Histogram(
+    "amberio_loop_delay_seconds",
+    "How late the event loop runs a timer; each step of a request waits as long.",
+    bounds_s=(0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0),
+)
+CHECK_FAILING: Final = Gauge("amberio_check_failing", "1 if this check of `/_ready` finds a fault, else 0.", ("check",))
 RELOADS: Final = Counter("amberio_reloads", "Reloads of a part of the configuration.", ("part", "result"))
 BACKGROUND_LOOKS: Final = Counter("amberio_background_looks", "Finished passes of each background task.", ("task",))
 BACKGROUND_ERRORS: Final = Counter("amberio_background_errors", "Failed passes of each background task.", ("task",))
@@ -141,6 +159,8 @@ REGISTERS_RECOVERED: Final = Counter("amberio_registers_recovered", "Lost regist
 
 DISK_UP: Final = Gauge("amberio_disk_up", "1 if the disk is in service, 0 if it has failed.", ("disk",))
 DISK_FULL: Final = Gauge("amberio_disk_full", "1 if the disk has no room for writes, else 0.", ("disk",))
+DISK_SIZE_BYTES: Final = Gauge("amberio_disk_size_bytes", "Size of the disk's file system.", ("disk",))
+DISK_FREE_BYTES: Final = Gauge("amberio_disk_free_bytes", "Free space on the disk's file system.", ("disk",))
 DISK_SLOTS: Final = Gauge("amberio_disk_slots", "Slots whose data the disk holds.", ("disk",))
 PARTS_STORED: Final = Counter("amberio_parts_stored", "Parts written.")
 PARTS_STORED_BYTES: Final = Counter("amberio_parts_stored_bytes", "Bytes of parts written.")
@@ -167,6 +187,9 @@ SLOTS_WITHOUT_QUORUM: Final = Gauge(
     "amberio_slots_without_quorum",
     "Slots that this node cannot serve, as it reaches no write quorum for them.",
 )
+QUORUM_ROUNDS: Final = Counter("amberio_quorum_rounds", "Prepare and Accept rounds of this coordinator.", ("phase",))
+QUORUM_LOST: Final = Counter("amberio_quorum_lost", "Attempts that got no quorum: outbid, or replicas were away.")
+PATH_WAITS: Final = Counter("amberio_path_waits", "Operations that queued behind another one on the same path.")
 CLOCK_BEHIND: Final = Gauge(
     "amberio_clock_behind_seconds",
     "How far this node's clock is behind those of most nodes; negative if it is ahead.",

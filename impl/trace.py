@@ -14,6 +14,7 @@ With tracing off there is no file, ids are "", and everything here returns at on
 import os
 import re
 from collections.abc import Callable, Iterable
+from contextvars import ContextVar
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -28,6 +29,9 @@ from impl.protocol.acceptor import known
 
 BUFFER_BYTES_MAX: Final = 256 * 1024
 """Buffered lines are also written out once they exceed this size."""
+
+ON_EVENT: Final[ContextVar[Callable[[events.TraceEvent, str], None] | None]] = ContextVar("on_event", default=None)
+"""Called with each volatile event of the current request, and its id: this links the request's span to the trace."""
 
 log = structlog.get_logger(__name__)
 _encode = msgspec.json.Encoder().encode
@@ -114,7 +118,10 @@ class FileTrace:
         self.flush()
 
     def emit(self, event: events.TraceEvent) -> str:
-        return self._writer.add(_encode(event), self._now_ms())
+        event_id = self._writer.add(_encode(event), self._now_ms())
+        if (on_event := ON_EVENT.get()) is not None:
+            on_event(event, event_id)
+        return event_id
 
     def emit_durable(self, encoded: bytes, commit: int, disk: int = 1) -> str:
         self._last_commits[disk] = commit

@@ -1,5 +1,6 @@
-"""Debian programs that tests need: real servers, and clients that pip does not have."""
+"""Programs from Debian and conda-forge that tests need: real servers, and clients that pip does not have."""
 
+import shutil
 import subprocess
 from functools import cache
 from pathlib import Path
@@ -24,3 +25,16 @@ def need(*commands: str) -> None:
     reason = _why_not(*commands)
     if reason is not None:
         pytest.skip(reason)
+
+
+def from_conda_forge(command: str) -> str:
+    """The path of a program that Debian lacks. Installs it with micromamba, or skips the test."""
+    place = ROOT / ".venv-clients" / command
+    found = shutil.which(command) or shutil.which(place / "bin" / command)
+    if found is None and shutil.which("micromamba"):
+        create = ["micromamba", "create", "--yes", "--prefix", str(place), "--channel", "conda-forge", command]
+        subprocess.run(create, capture_output=True, timeout=INSTALL_S, check=False)
+        found = shutil.which(place / "bin" / command)
+    if found is None:
+        pytest.skip(f"{command} is not installed, and micromamba is missing or cannot install it")
+    return str(found)

@@ -113,6 +113,18 @@ def test_access_control_knows_no_api_and_the_apis_do_not_know_each_other() -> No
     assert offenders([ROOT / "impl/api/native.py", ROOT / "impl/api/archive.py"], ("impl.api.s3",)) == []
 
 
+def test_grpc_reaches_objects_only_through_the_route_of_s3() -> None:
+    below = (
+        "impl.node",
+        "impl.storage",
+        "impl.access",
+        "impl.api.node_face",
+        "impl.api.s3.bucket",
+        "impl.api.s3.object",
+    )
+    assert offenders(sources("impl/api/grpc"), below) == []
+
+
 def test_s3_has_layers() -> None:
     """From the bottom: the wire format, operations on buckets, those on objects, and the table of all operations."""
     s3 = "impl.api.s3"

@@ -33,7 +33,7 @@ from integration.cluster import running
 from integration.test_documents import ROOT
 
 BUCKET, KEY = "photos", "private/cat.jpg"
-OPEN = {("GET", "/_/api/v1/healthz"), ("HEAD", "/_/api/v1/healthz")}
+OPEN = set(product(("GET", "HEAD"), ("/_/api/v1/healthz", "/_health", "/_ready")))
 """Requests that need no credentials."""
 OF_ANY_KEY = {("GET", "/"), ("PUT", f"/{BUCKET}")}
 """Any key may list its own buckets, and create one; this one exists already, and has another owner."""

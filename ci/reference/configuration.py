@@ -18,6 +18,7 @@ MEANINGS: Final = {
         "nodes[].disks[].path": "a directory for data; which disks a node has is fixed at its first start",
         "nodes[].disks[].weight": "the disk's share of the node's data, relative to the others",
         "nodes[].tls_bind_addr": "where it also serves clients over TLS; needs `tls`",
+        "nodes[].grpc_bind_addr": "a port for gRPC only; with TLS if the node has a `tls_bind_addr`",
         "nodes[].peer_bind_addr": "a port for other nodes and operators only; `bind_addr` then serves only clients",
         "nodes[].peer_advertise_addr": "where others reach that port, if it is not at `peer_bind_addr`",
         "replication.factor": "replicas of each object; at most the number of nodes",
@@ -37,7 +38,16 @@ MEANINGS: Final = {
         "part_bytes_min": "the minimum size of each part of a multipart upload but the last; AWS has 5 MiB",
     },
     "native": {"anonymous": "anyone may do anything through the native API"},
-    "monitoring": {"anonymous": "which of `healthz` and `metrics` need no credentials"},
+    "grpc": {
+        "enabled": "serve [gRPC](grpc.md) on the ports for clients; with access keys, it needs `s3.simple_keys`",
+        "calls_max": "calls at once; beyond, the address with most of them loses the slowest",
+        "message_bytes_max": "bytes of one message; larger objects are streamed",
+    },
+    "monitoring": {"anonymous": "which of `healthz` (with `/_health` and `/_ready`) and `metrics` need no credentials"},
+    "opentelemetry": {
+        "endpoint": "the URL of a collector for [spans](monitoring.md#spans), by OTLP over HTTP",
+        "sample_ratio": "the share of requests that get a span, up to 1; a client's `traceparent` overrides it",
+    },
     "tls": {
         "certificate_file": "PEM: the certificate for clients, then those that lead to a root",
         "key_file": "PEM: its private key (chmod 600)",

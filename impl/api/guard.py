@@ -83,12 +83,7 @@ class Guard:
 
     def guarded(self, routes: Sequence[Route]) -> tuple[Route, ...]:
         """The same routes, with an access check in front of each operation."""
-        return tuple(
-            msgspec.structs.replace(
-                route, operations={method: self._operation(one) for method, one in route.operations.items()}
-            )
-            for route in routes
-        )
+        return tuple(route.wrapped(self._operation) for route in routes)
 
     def _operation(self, operation: Operation) -> Operation:
         name = operation.name

@@ -4,9 +4,12 @@ Every request is counted, so counting is only a list index and an addition. The 
 built when the metrics are scraped.
 """
 
+import gc
+import os
 import resource
 from collections import Counter
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from typing import Final
 
 import structlog
@@ -19,9 +22,11 @@ from impl.api.http.body import BodyStream
 from impl.api.http.edge import Edge
 from impl.api.http.exchange import Answer, Operation, Request
 from impl.api.http.routes import Route
+from impl.doors import Clock
 from impl.host.freed_memory import resident_bytes
 
 SLOW_S: Final = 1.0
+DELAY_PROBE_S: Final = 0.5
 METRICS: Final = "/_metrics"
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 
@@ -68,6 +73,8 @@ class HttpMetrics(Collector):
         if request.error_code is not None:
             error = operation, request.error_code
             self._errors[error] = self._errors.get(error, 0) + 1
+        if request.span is not None:
+            request.span.end(request, operation, status)
         if status >= 500 or latency_s > SLOW_S or self._log_every:
             self._log(request, operation, status, latency_s, sent_bytes)
 
@@ -86,6 +93,7 @@ class HttpMetrics(Collector):
             latency_ms=round(latency_s * 1000, 3),
             sent_bytes=sent_bytes,
             request_id=request.request_id,
+            **({} if request.span is None else request.span.ids),
         )
 
     def collect(self) -> Iterator[Metric]:
@@ -108,7 +116,18 @@ class HttpMetrics(Collector):
 
 
 class ProcessMetrics(Collector):
-    """Memory and CPU of this process."""
+    """Memory, CPU and files of this process, and the delay of its event loop."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._started_s = clock.now_ms() / 1000
+        self._delays = metrics.LOOP_DELAY_SECONDS.times()
+
+    async def measure_delay(self) -> None:
+        """The step of a background task: how much later than requested does a short sleep end?"""
+        due_s = self._clock.monotonic_s() + DELAY_PROBE_S
+        await self._clock.sleep(DELAY_PROBE_S)
+        self._delays.add(max(0.0, self._clock.monotonic_s() - due_s))
 
     def collect(self) -> Iterator[Metric]:
         """The process metric families."""
@@ -117,6 +136,12 @@ class ProcessMetrics(Collector):
         yield metrics.RESIDENT_BYTES.of(resident_bytes())
         yield metrics.RESIDENT_PEAK_BYTES.of(peak_bytes)
         yield metrics.CPU_SECONDS.of(usage.ru_utime + usage.ru_stime)
+        yield metrics.START_TIME_SECONDS.of(self._started_s)
+        yield metrics.MAX_FDS.of(resource.getrlimit(resource.RLIMIT_NOFILE)[0])
+        with suppress(OSError):  # the listing needs a descriptor itself
+            yield metrics.OPEN_FDS.of(len(os.listdir("/dev/fd")))  # noqa: PTH208 - thousands, only counted
+        yield metrics.PYTHON_GC.by({(str(age),): each["collections"] for age, each in enumerate(gc.get_stats())})
+        yield metrics.LOOP_DELAY_SECONDS.by({(): self._delays})
 
 
 def metrics_route(collectors: Iterable[Collector]) -> Route:

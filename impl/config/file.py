@@ -12,6 +12,7 @@ from typing import Final
 from impl.access.settings import read_monitoring, read_native
 from impl.archive.settings import read_archive, read_scan
 from impl.cluster.registry.settings import read_registry
+from impl.config.extras import read_grpc, read_opentelemetry
 from impl.config.secret_values import VARIABLE, written_secrets
 from impl.config.section import Faults, Section
 from impl.config.settings import (
@@ -109,7 +110,9 @@ def read_settings(root: Section) -> Settings:
         trace=_read_trace(root.section("trace")),
         logging=_read_logging(root.section("logging")),
         routes=_read_routes(root.section("routes"), nodes),
-        s3=_read_s3(root.section("s3")),
+        s3=(s3 := _read_s3(root.section("s3"))),
+        grpc=read_grpc(root.section("grpc"), nodes, s3),
+        opentelemetry=read_opentelemetry(root.section("opentelemetry")),
         native=read_native(root.section("native")),
         monitoring=read_monitoring(root.section("monitoring")),
         tls=_read_tls(root, nodes),
@@ -127,7 +130,7 @@ def _read_node(node: Section) -> NodeSettings:
     bind = _read_address(node, "bind_addr", node.text("bind_addr"))
     advertised = node.text("advertise_addr", "")
     advertise = _read_address(node, "advertise_addr", advertised) if advertised else bind
-    by_tls = node.text("tls_bind_addr", "")
+    by_tls, by_grpc = node.text("tls_bind_addr", ""), node.text("grpc_bind_addr", "")
     disks = tuple(
         DiskSettings(disk.path("path") or Path(), disk.number("weight", 1.0, above=0.0))
         for disk in node.sections("disks", required=True)
@@ -145,6 +148,7 @@ def _read_node(node: Section) -> NodeSettings:
         rack=node.text("rack", node_id),
         disks=disks,
         tls_bind_addr=_read_address(node, "tls_bind_addr", by_tls) if by_tls else None,
+        grpc_bind_addr=_read_address(node, "grpc_bind_addr", by_grpc) if by_grpc else None,
         **_read_peer_addresses(node, advertise),
     )
 

@@ -52,6 +52,7 @@ class NodeSettings(msgspec.Struct, frozen=True):
     tls_bind_addr: Address | None = None
     peer_bind_addr: Address | None = None
     peer_advertise_addr: Address | None = None
+    grpc_bind_addr: Address | None = None
 
     @property
     def peer_addr(self) -> Address:
@@ -126,6 +127,24 @@ class LoggingSettings(msgspec.Struct, frozen=True):
     access_every: int = 0
 
 
+class OpenTelemetrySettings(msgspec.Struct, frozen=True):
+    """Spans go to the OTLP/HTTP collector at `endpoint` ("": there are none), for `sample_ratio` of the requests."""
+
+    endpoint: str = ""
+    sample_ratio: float = 1.0
+
+
+class GrpcSettings(msgspec.Struct, frozen=True):
+    """The gRPC API, on the node's ports for clients and at its `grpc_bind_addr`.
+
+    A call holds one message at a time, so the two limits bound the memory of all calls.
+    """
+
+    enabled: bool = False
+    calls_max: int = 128
+    message_bytes_max: int = 4 * 1024 * 1024
+
+
 class AuthSettings(msgspec.Struct, frozen=True):
     """`cluster_secret`: what nodes prove to each other with an HMAC. Never logged."""
 
@@ -170,6 +189,8 @@ class Settings(msgspec.Struct, frozen=True):
     s3: S3Settings = S3Settings()
     native: NativeSettings = NativeSettings()
     monitoring: MonitoringSettings = MonitoringSettings()
+    opentelemetry: OpenTelemetrySettings = OpenTelemetrySettings()
+    grpc: GrpcSettings = GrpcSettings()
     tls: TlsSettings | None = None
     peer_tls: PeerTlsSettings | None = None
     healing: HealingSettings = HealingSettings()

@@ -46,7 +46,7 @@ def server_context(settings: TlsSettings) -> ssl.SSLContext:
     """TLS 1.2 or above with this certificate. Raises ConfigError, which names the file and its fault."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
-    context.set_alpn_protocols(["http/1.1"])
+    context.set_alpn_protocols(["http/1.1", "h2"])  # in this order: only gRPC clients, which offer no other, get h2
     _refuse(_load(context, settings, "tls"))
     return context
 

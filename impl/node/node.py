@@ -44,6 +44,7 @@ class Written(msgspec.Struct, frozen=True):
 
     `version` is the one that was created, removed or amended, and `marker` says whether that is a delete marker. If
     `is_id_taken`, another write already used the write id: all fields describe that write, and nothing was done.
+    `updated_at_ms` is that of the path's head now, which for a retry may be a later write's.
     """
 
     outcome: Outcome
@@ -56,6 +57,7 @@ class Written(msgspec.Struct, frozen=True):
     version: int
     marker: bool
     is_id_taken: bool = False
+    updated_at_ms: int = 0
 
 
 @dataclass(frozen=True)
@@ -364,6 +366,7 @@ class Node:
             version=reported.version if reported else NULL_VERSION,
             marker=reported.marker if reported else False,
             is_id_taken=self._is_id_taken(change, chosen),
+            updated_at_ms=head.updated_at_ms if head else 0,
         )
 
     def _is_id_taken(self, change: Change, chosen: Chosen) -> bool:

@@ -28,6 +28,7 @@ from impl.access.settings import anonymous_access
 from impl.api.archive import ArchiveApi
 from impl.api.encryption.service import Encryption
 from impl.api.guard import Guard
+from impl.api.health import HealthApi, checks_of
 from impl.api.http.edge import Edge, refusal_in_json
 from impl.api.http.limits import HttpLimits
 from impl.api.http.listener import Listener, listen
@@ -36,8 +37,8 @@ from impl.api.http.tornado_seam import TornadoSeam
 from impl.api.iceberg.api import IcebergApi
 from impl.api.internal import InternalApi
 from impl.api.membership import MembershipApi
-from impl.api.metrics import METRICS, HttpMetrics, ProcessMetrics, metrics_route
-from impl.api.native import HEALTH, NativeApi
+from impl.api.metrics import HttpMetrics, ProcessMetrics, metrics_route
+from impl.api.native import NativeApi
 from impl.api.nodes_only import NodesOnly
 from impl.api.ownership import OwnershipApi
 from impl.api.s3.api import S3Api
@@ -65,6 +66,7 @@ from impl.protocol.placement import Site
 from impl.server import logging as logs
 from impl.server import peer_listener
 from impl.server.administration import administration
+from impl.server.extras import Extras
 from impl.server.receiving import receive
 from impl.server.reloading import Reloads
 from impl.server.sharing import Shared, share
@@ -179,6 +181,7 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
     node = await _unless(stop.leave, _with_remedy(starting, me, log))
     if node is None:
         return 0
+    extras, process = Extras(settings), ProcessMetrics(RealClock())
     try:
         cluster_keys = ClusterKeys(node.node, _master_keys(settings))
         reloads.register("master keys", _master_keys, cluster_keys.take_over, covers=("encryption.keys",))
@@ -189,9 +192,12 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
         s3 = S3Api(node.node, settings.s3, verifier, RealClock(), encryption=encryption)
         guard = Guard(node.node, verifier, RealClock(), settings.native, settings.monitoring, s3.bucket_guard)
         apis = ClientApis(api, s3 if settings.s3.enabled else None, guard, administration())
-        listener, *for_nodes = await _listen(start, node, apis, reloads, direct)
+        listener, *for_nodes = await _listen(start, node, apis, reloads, direct, extras=extras, process=process)
         if certificate is not None and me.tls_bind_addr is not None:
             await listener.add_tls(me.tls_bind_addr.host, me.tls_bind_addr.port, certificate.context)
+        if me.grpc_bind_addr is not None:
+            tls = None if certificate is None else certificate.context
+            await listener.add_grpc(me.grpc_bind_addr.host, me.grpc_bind_addr.port, tls)
         node.serve_buckets(s3.adopt_bucket if settings.s3.enabled else no_bucket, s3.end_uploads)
         gc.freeze()  # these objects live as long as the process: the garbage collector can skip them
         (log if greeting else structlog.get_logger(logs.SHOWN)).info(
@@ -199,7 +205,7 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
         )
         if greeting:
             print(greeting, flush=True)
-        beside = _beside(reloads, keys, RealClock())
+        beside = _beside(reloads, keys, process, RealClock())
         for task in beside:
             task.start()
         node.background.watch(*beside, *(each.time_limits for each in (listener, *for_nodes)))
@@ -211,19 +217,21 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
             listener.close_after_answers()
             await first_of(stop.close, node.failed, timeout_s=limits.lame_duck_s)
         log.info("draining", drain_s=limits.drain_s)
-        if cut := await listener.drain(limits.drain_s, stop.cut.is_set):
+        cut, _ = await asyncio.gather(listener.drain(limits.drain_s, stop.cut.is_set), extras.drain(limits.drain_s))
+        if cut:
             log.warning("connections cut", count=cut)
         for task in beside:  # not earlier: a key revoked during the shutdown must stop working, too
             await task.close()
         for other in for_nodes:
             await other.drain(0)
     finally:
+        await extras.close()
         await node.close()
     log.info("stopped")
     return 1 if node.failed.is_set() else 0
 
 
-def _beside(reloads: Reloads, keys: KeysFile, clock: Clock) -> tuple[BackgroundTask, ...]:
+def _beside(reloads: Reloads, keys: KeysFile, process: ProcessMetrics, clock: Clock) -> tuple[BackgroundTask, ...]:
     """The background tasks of the process, beside those of the node."""
 
     async def follow_keys() -> None:
@@ -234,6 +242,7 @@ def _beside(reloads: Reloads, keys: KeysFile, clock: Clock) -> tuple[BackgroundT
         BackgroundTask("reloading", reloads.reload, reloads.until_requested, rests_first=True),
         BackgroundTask("keys", follow_keys, every(clock, LOOKS_EVERY_S), rests_first=True),
         BackgroundTask("freed memory", memory.look, memory.rest, rests_first=True),
+        BackgroundTask("loop delay", process.measure_delay, every(clock, 0), rests_first=False),
     )
 
 
@@ -250,7 +259,7 @@ def _tls_context(settings: Settings) -> ssl.SSLContext:
 def _log_anonymous_access(settings: Settings, me: NodeSettings, log: structlog.stdlib.BoundLogger) -> None:
     sections = (("native", settings.native.anonymous), ("s3", settings.s3.enabled and settings.s3.anonymous))
     if opened := [name for name, is_open in sections if is_open]:
-        addresses = [address for address in (me.bind_addr, me.tls_bind_addr) if address is not None]
+        addresses = [address for address in (me.bind_addr, me.tls_bind_addr, me.grpc_bind_addr) if address is not None]
         is_exposed, text = anonymous_access(opened, [(address.host, str(address)) for address in addresses])
         (log.warning if is_exposed else log.info)("anonymous access", text=text)
 
@@ -306,13 +315,25 @@ def all_routes(
     )
     for_clients = (*apis.native.routes(), *ownership.routes(), *iceberg.routes(), metrics_route(collectors))
     for_clients += tuple(apis.admin)
+    for_clients += _health(node).routes()
     if node.tiering is not None:
         for_clients += ArchiveApi(node.node, node.tiering).routes()
     return (*apis.guard.guarded(for_clients), *for_nodes, *(apis.s3.routes() if apis.s3 is not None else ()))
 
 
+def _health(node: Running) -> HealthApi:
+    return HealthApi(checks_of(node.node), RealClock())
+
+
 async def _listen(
-    start: Start, node: Running, apis: ClientApis, reloads: Reloads, direct: bool
+    start: Start,
+    node: Running,
+    apis: ClientApis,
+    reloads: Reloads,
+    direct: bool,
+    *,
+    extras: Extras,
+    process: ProcessMetrics,
 ) -> tuple[Listener, ...]:
     """The listener for clients, and the one for nodes if they have their own port."""
     settings, me, cluster = start.settings, start.me, start.agreed.cluster
@@ -320,12 +341,15 @@ async def _listen(
     metrics = HttpMetrics(settings.logging.access_every)
     door = NodesOnly(Secret(settings.auth.cluster_secret), clock, RealRandom())
     edges: list[Edge] = []
-    membership = MembershipApi(
-        me.node_id, cluster.node_ids, start.shared, node.liveness, lambda: sum(edge.in_flight for edge in edges), door
-    )
-    collectors = (metrics, ProcessMetrics(), reloads, *node.collectors)
+
+    def in_flight() -> int:
+        return sum(edge.in_flight for edge in edges) + len(extras.grpc_metrics.calls)
+
+    membership = MembershipApi(me.node_id, cluster.node_ids, start.shared, node.liveness, in_flight, door)
+    collectors = (metrics, process, extras.grpc_metrics, _health(node), reloads, *node.collectors)
     internal = InternalApi(node.replica, node.healer, door, cluster.wanted.total_slots)
     routes = all_routes(node, apis, (*internal.routes(), *membership.routes()), collectors)
+    routes = extras.with_spans(routes, me.node_id, cluster.cluster_id)
     request_ids = f"{me.node_id}-{node.node.incarnation}-"
     if me.peer_bind_addr is not None:
         routes, for_nodes = peer_listener.split(routes)
@@ -351,9 +375,10 @@ async def _listen(
         upgrades={} if edges else {TARGET: node.rpc},
         request_id_prefix=request_ids,
         refusal=refusal_in_json if apis.s3 is None else apis.s3.refusal_at_the_edge,
-        vital=(HEALTH, METRICS),
+        vital=peer_listener.MONITORING,
     )
     metrics.watch(edge)
+    await extras.start_grpc(edge, routes, _health(node).is_ready)
     reloads.register("access log", lambda new: new.logging.access_every, metrics.log_every, ("logging.access_every",))
     http_limits = (*HttpLimits.__struct_fields__, "lame_duck_s", "drain_s")
     reloads.register(

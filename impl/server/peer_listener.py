@@ -6,7 +6,9 @@ it, nodes connect to `bind_addr`, where `Edge.vital` and reserved connections ke
 
 import ssl
 from collections.abc import Callable, Sequence
+from typing import Final
 
+from impl.api.health import LIVE, READY
 from impl.api.http.edge import Edge, Observer, Upgrade
 from impl.api.http.exchange import Operation, Request
 from impl.api.http.listener import Listener, listen
@@ -20,14 +22,19 @@ from impl.config.settings import NodeSettings, Settings
 from impl.config.tls import peer_context
 from impl.doors import RealClock, RealNetwork
 
+MONITORING: Final = (HEALTH, LIVE, READY, METRICS)
+"""Served on every port, even when there are too many clients."""
+
 
 def split(routes: Sequence[Route]) -> tuple[tuple[Route, ...], tuple[Route, ...]]:
     """Split the routes into those for clients and those for nodes, if nodes have their own port. Both get health and
     metrics.
     """
     for_nodes = tuple(route for route in routes if route.pattern.startswith(PREFIX))
-    of_both = tuple(route for route in routes if route.pattern in (HEALTH, METRICS))
-    return tuple(route for route in routes if route not in for_nodes), (*for_nodes, *of_both)
+    of_both = tuple(route for route in routes if route.pattern in MONITORING)
+    # Prometheus's default path; on the port for clients, it is a bucket
+    aliases = tuple(Route("/metrics", route.operations) for route in of_both if route.pattern == METRICS)
+    return tuple(route for route in routes if route not in for_nodes), (*for_nodes, *of_both, *aliases)
 
 
 def edge_for_nodes(
@@ -52,7 +59,7 @@ def edge_for_nodes(
         before_bytes=before_bytes,
         upgrades={TARGET: links},
         request_id_prefix=request_id_prefix,
-        vital=(HEALTH, METRICS),
+        vital=MONITORING,
         upgrades_tls=settings.peer_tls is not None,
     )
 

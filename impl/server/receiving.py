@@ -4,6 +4,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 from impl.access.settings import HEALTH
+from impl.api.health import HealthApi
 from impl.api.http.edge import Edge
 from impl.api.http.listener import listen
 from impl.api.http.tornado_seam import TornadoSeam
@@ -31,7 +32,7 @@ async def receive(
     settings: Settings, me: NodeSettings, cluster: Cluster, shared: Shared, uninitialised: Uninitialised
 ) -> AsyncIterator[None]:
     """While this context is open, other nodes can reach an uninitialised node, and joining nodes get the configuration.
-    Nothing else is served.
+    Beside health checks, nothing else is served.
 
     Raises ConfigError if the node's port cannot be opened.
     """
@@ -44,7 +45,8 @@ async def receive(
         return uninitialised.why if is_disclosed else "the node is starting"
 
     observer, request_ids = HttpMetrics(settings.logging.access_every), f"{me.node_id}-uninitialised-"
-    hot = nothing_but(membership.routes_of_joining(), why)
+    health = HealthApi({"serving": (why, "unhealthy")}, clock).routes()
+    hot = nothing_but((*membership.routes_of_joining(), *health), why)
     edge = edge_for_nodes(
         settings,
         hot,
@@ -57,7 +59,7 @@ async def receive(
     listeners = [await listen_for_nodes(edge, settings, me)]
     if me.peer_bind_addr is not None:
         for_clients = Edge(
-            hot=nothing_but((), why),
+            hot=nothing_but(health, why),
             tornado=TornadoSeam(()),
             observer=observer,
             clock=clock,

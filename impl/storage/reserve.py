@@ -84,6 +84,8 @@ class Reserve:
         self._space = space_at(directory)
         self._is_whole = False
         self._was_lent = False
+        self.total_bytes = self.free_bytes = 0
+        """As `is_full` last measured them, so that a scrape never waits for a disk."""
         self.log_bytes_max: int | None = None
         """The most that SQLite's log may grow to while space is short; None while there is plenty.
 
@@ -140,6 +142,7 @@ class Reserve:
         """Is there no space left for writes? First restores the reserve, if there is room again."""
         self.keep()
         free_bytes, wanted_bytes = self._space.free_bytes(), self._wanted_bytes
+        self.total_bytes, self.free_bytes = self._space.total_bytes(), free_bytes
         self.log_bytes_max = wanted_bytes // 4 if free_bytes < PLENTY_BYTES else None
         return not self._is_whole or free_bytes < FULL_SHARE * wanted_bytes
 
@@ -169,5 +172,8 @@ class Room(Collector):
         return frozenset(disk for disk, reserve in self._reserves.items() if reserve.is_full())
 
     def collect(self) -> Iterator[Metric]:
-        """The metric family, for Prometheus."""
+        """The metric families, for Prometheus."""
         yield metrics.DISK_FULL.by({(str(disk),): float(disk in self.full) for disk in self._reserves})
+        measured = {(str(disk),): reserve for disk, reserve in self._reserves.items() if reserve.total_bytes}
+        yield metrics.DISK_SIZE_BYTES.by({disk: reserve.total_bytes for disk, reserve in measured.items()})
+        yield metrics.DISK_FREE_BYTES.by({disk: reserve.free_bytes for disk, reserve in measured.items()})

@@ -54,7 +54,10 @@ class Accepted(asyncio.Transport):
 class Server:
     """Serves connections to `sockets`, which listen already, until it is closed. `tls` is None without encryption."""
 
-    def __init__(self, edge: Edge, tls: ssl.SSLContext | None, sockets: Sequence[socket.socket]) -> None:
+    def __init__(
+        self, edge: Edge, tls: ssl.SSLContext | None, sockets: Sequence[socket.socket], is_http2: bool = False
+    ) -> None:
+        self._is_http2 = is_http2
         self.sockets = tuple(sockets)
         self._edge = edge
         self._tls = tls
@@ -85,7 +88,7 @@ class Server:
                     self._loop.remove_reader(listening)
                     self._loop.call_later(RETRY_S, self._resume, listening)
                 return
-            connection = Connection(self._edge)
+            connection = Connection(self._edge, self._is_http2)
             connection.accepted(Accepted(accepted, address))
             task = self._loop.create_task(self._begin(accepted, connection))
             self._beginning.add(task)

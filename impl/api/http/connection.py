@@ -27,6 +27,8 @@ PIPELINE_BYTES_MAX: Final = 128 * 1024
 """How much is parsed ahead while a request is being answered, in requests and in bytes."""
 FEED_BYTES: Final = 8 * 1024
 BODY_FEED_BYTES: Final = 64 * 1024
+HTTP2_METHOD: Final = b"PRI "
+"""How every HTTP/2 connection begins (RFC 9113 section 3.4)."""
 LINGER_S: Final = 2.0
 LINGER_MAX_S: Final = 15.0
 """How long a client may keep sending after its last answer: LINGER_S without new bytes, LINGER_MAX_S in all."""
@@ -35,10 +37,12 @@ log = structlog.get_logger(__name__)
 
 
 class Connection(asyncio.Protocol):
-    """The server's side of one client connection."""
+    """The server's side of one client connection. `is_http2`: its port serves nothing else."""
 
-    def __init__(self, edge: Edge) -> None:
+    def __init__(self, edge: Edge, is_http2: bool = False) -> None:
         self._edge = edge
+        self._is_http2 = is_http2
+        self._opening = None if edge.http2 is None else b""  # the first bytes, until they show the protocol
         self._transport: asyncio.Transport = None  # type: ignore[assignment]  # set before anything else is called
         self._reader = RequestReader(edge, self._arrived, self._stream_full, self._send_continue)
         self._queue: deque[Request] = deque()
@@ -102,6 +106,9 @@ class Connection(asyncio.Protocol):
         self._progress_s = self._edge.now_s
         if self._deaf:
             return
+        if self._opening is not None:
+            self._choose_protocol(self._opening + data)
+            return
         if self._unparsed or self._is_far_ahead:
             self._unparsed += data
             self._throttle()
@@ -143,6 +150,17 @@ class Connection(asyncio.Protocol):
             self.abort()
 
     # -- reading
+
+    def _choose_protocol(self, opening: bytes) -> None:
+        assert self._edge.http2 is not None
+        if self._is_http2 or opening.startswith(HTTP2_METHOD):
+            self._edge.connections.leave(self)
+            self._edge.http2(self._transport, self.source_ip, opening)
+        elif HTTP2_METHOD.startswith(opening):
+            self._opening = opening
+        else:
+            self._opening = None
+            self._parse(opening)
 
     @property
     def _is_far_ahead(self) -> bool:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 import structlog
 
-from impl.api.http.admission import Admission
+from impl.api.http.admission import Admission, Client
 from impl.api.http.body import Unread
 from impl.api.http.exchange import Answer, Operation, Request, error_answer
 from impl.api.http.in_progress import InProgress
@@ -44,9 +44,17 @@ class TornadoSeam(Protocol):
     def start(self, connection: "Connection", request: Request) -> None: ...
 
 
+class OpenConnection(Client, Protocol):
+    """A client's connection, whatever it speaks."""
+
+    def check_deadlines(self) -> None: ...
+    def drain(self) -> None: ...
+
+
 Hot = Callable[[Request], Operation | None]
 Refusal = Callable[[Request, AmberioError], Answer]
 Upgrade = Callable[[Request, "asyncio.Transport", bytes], None]
+TakeOver = Callable[["asyncio.Transport", str, bytes], None]
 
 
 def refusal_in_json(request: Request, error: AmberioError) -> Answer:
@@ -89,7 +97,9 @@ class Edge:
         self.refusal = refusal
         self.vital = frozenset(vital)
         self.upgrades_tls = upgrades_tls
-        self.connections: Admission[Connection] = Admission(limits.connections_max, limits.connections_per_address_max)
+        self.http2: TakeOver | None = None
+        """Takes over a connection that speaks HTTP/2, with the client's address and the bytes received so far."""
+        self.connections = Admission[OpenConnection](limits.connections_max, limits.connections_per_address_max)
         self.unread = Unread(limits.unread_bytes_max)
         self.requests: InProgress[Connection] = InProgress(limits.requests_max)
         self.draining = False

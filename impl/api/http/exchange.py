@@ -4,13 +4,14 @@
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import Final
+from typing import Final, Protocol
 
 import msgspec
 import structlog
 
 from impl.access.bucket import Bucket
 from impl.api.http.body import BodyStream
+from impl.api.node_face import Written
 from impl.errors import AmberioError, InternalError, MethodNotAllowed, TooLarge
 from impl.host.printable import printable, printable_json
 
@@ -21,6 +22,14 @@ JSON_TYPE: Final = ("Content-Type", "application/json; charset=utf-8")
 METHODS: Final = ("GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "OPTIONS")
 
 log = structlog.get_logger(__name__)
+
+
+class Span(Protocol):
+    """The OpenTelemetry span of a request (`impl/api/spans.py`). `ids` are the fields that name it in the log."""
+
+    ids: dict[str, str]
+
+    def end(self, request: "Request", operation: str, status: int) -> None: ...
 
 
 class Request:
@@ -39,7 +48,7 @@ class Request:
 
     __slots__ = (
         "account", "body", "bucket", "error_code", "headers", "is_tls", "keep_alive", "may", "method", "operation",
-        "path", "query", "refusal", "request_id", "source_ip", "version",
+        "path", "query", "refusal", "request_id", "source_ip", "span", "version", "written",
     )  # fmt: skip
 
     def __init__(self, method: str, path: str, query: str, headers: dict[bytes, bytes], request_id: str) -> None:
@@ -57,6 +66,9 @@ class Request:
         self.bucket: Bucket | None = None
         self.may: Callable[[str, str], bool] | None = None
         self.is_tls = False
+        self.span: Span | None = None
+        self.written: Written | None = None
+        """What a PutObject, DeleteObject or CreateBucket did. gRPC reports more of it than S3's answers have."""
         self.operation: str | None = None
         self.error_code: str | None = None
 

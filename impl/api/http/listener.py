@@ -25,7 +25,7 @@ log = structlog.get_logger(__name__)
 
 
 class Listener:
-    """An open port, and optionally another for TLS. Their connections share an Edge.
+    """An open port, and optionally others for TLS and gRPC. Their connections share an Edge.
 
     `time_limits` is the background task that applies them to the connections.
     """
@@ -46,7 +46,11 @@ class Listener:
 
     async def add_tls(self, host: str, port: int, tls: ssl.SSLContext) -> None:
         """Open another port, for TLS. Raises ConfigError as `listen` does."""
-        self._servers.append(await _open(self._edge, "tls_bind_addr", host, port, tls))
+        self._servers.append(Server(self._edge, tls, await _open("tls_bind_addr", host, port)))
+
+    async def add_grpc(self, host: str, port: int, tls: ssl.SSLContext | None) -> None:
+        """Open another port, all of whose connections go to `Edge.http2`. Raises ConfigError as `listen` does."""
+        self._servers.append(Server(self._edge, tls, await _open("grpc_bind_addr", host, port), is_http2=True))
 
     def close_after_answers(self) -> None:
         """Keep serving, but close each connection after its next answer, so that clients move to another node."""
@@ -84,7 +88,7 @@ async def listen(
     Raises ConfigError, with the address and what to do, if the port cannot be opened.
     """
     _allow_files(edge.limits.connections_max + FILES_BESIDE)
-    return Listener(edge, name, await _open(edge, name, host, port, tls))
+    return Listener(edge, name, Server(edge, tls, await _open(name, host, port)))
 
 
 def _allow_files(wanted: int) -> None:
@@ -99,9 +103,9 @@ def _allow_files(wanted: int) -> None:
         )
 
 
-async def _open(edge: Edge, name: str, host: str, port: int, tls: ssl.SSLContext | None) -> Server:
+async def _open(name: str, host: str, port: int) -> list[socket.socket]:
     try:
-        return Server(edge, tls, await _bound(host, port))
+        return await _bound(host, port)
     except socket.gaierror as error:
         raise ConfigError(f"{name} {host}:{port}: the host is not known ({error.strerror}); use an address") from None
     except OSError as error:

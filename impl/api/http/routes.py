@@ -23,6 +23,11 @@ class Route(msgspec.Struct, frozen=True):
     hot_elsewhere: tuple[str, ...] = ()
     owns_host: Callable[[str], bool] | None = None
 
+    def wrapped(self, wrap: Callable[[Operation], Operation]) -> "Route":
+        """The same route, with `wrap` applied to each operation."""
+        operations = {method: wrap(operation) for method, operation in self.operations.items()}
+        return msgspec.structs.replace(self, operations=operations)
+
     def owns(self, host: bytes | None) -> bool:
         """Does this route serve all requests to this host, whatever the path?"""
         return self.owns_host is not None and host is not None and self.owns_host(host.decode("latin-1"))

@@ -42,6 +42,7 @@ class Written(msgspec.Struct, frozen=True):
     version: int = NULL_VERSION
     marker: bool = False
     is_id_taken: bool = False
+    updated_at_ms: int = 0
 
 
 class Listing(msgspec.Struct, frozen=True):

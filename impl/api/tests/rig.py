@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 import msgspec
 import pytest
 
+from impl.api.http.connection import Connection
 from impl.api.http.edge import Edge, Upgrade
 from impl.api.http.exchange import Operation
 from impl.api.http.limits import HttpLimits
@@ -18,6 +19,7 @@ from impl.api.http.tornado_seam import TornadoSeam
 from impl.api.metrics import HttpMetrics, ProcessMetrics, metrics_route
 from impl.api.native import HEALTH, NativeApi
 from impl.api.tests.double import NodeDouble
+from impl.doors import RealClock
 
 WAIT_S = 10.0
 both_ways = pytest.mark.parametrize("way", ["direct", "tornado"])
@@ -110,6 +112,11 @@ class Rig:
         finally:
             await client.close()
 
+    @property
+    def connections(self) -> list[Connection]:
+        """The server's side of the open connections."""
+        return [each for each in self.edge.connections if isinstance(each, Connection)]
+
     async def until(self, condition: Callable[[], bool]) -> None:
         """Wait until the condition holds."""
 
@@ -135,7 +142,7 @@ async def serving(
     """
     node, clock = NodeDouble(), TestClock()
     api, metrics = NativeApi(node), HttpMetrics()
-    routes = (*api.routes(), metrics_route((metrics, ProcessMetrics())))
+    routes = (*api.routes(), metrics_route((metrics, ProcessMetrics(RealClock()))))
     if operation is not None:
         routes = (Route("/.*", {"GET": operation, "PUT": operation}, hot_prefix="/"),)
     edge = Edge(

@@ -96,7 +96,7 @@ def test_a_client_sends_no_faster_than_its_body_is_read(way: str) -> None:
         size_bytes = 64 * 1024 * 1024
         client.send(request_bytes("PUT", BLOBS + "a", bytes(size_bytes)))
         await asyncio.sleep(0.2)
-        (connection,) = rig.edge.connections
+        (connection,) = rig.connections
         stream = connection._reader.stream
         assert stream is not None
         # plus what the parser was holding when the limit was exceeded
@@ -197,7 +197,7 @@ def test_too_many_requests_at_once_are_refused_with_slow_down_and_nothing_is_don
 
 def waiting_for_clients(rig: Rig) -> int:
     """How many requests wait for their clients to read or send more."""
-    return sum(connection.waiting_since_s is not None for connection in rig.edge.connections)
+    return sum(connection.waiting_since_s is not None for connection in rig.connections)
 
 
 def test_slow_readers_lose_a_place_to_whoever_has_fewer_requests(way: str) -> None:
@@ -264,10 +264,10 @@ def test_a_request_is_not_begun_before_its_client_has_read_the_last_answer(way: 
         async with serving(way, operation=Operation("large", serve)) as rig, rig.client() as client:
             client.reader._transport.pause_reading()  # type: ignore[attr-defined]
             client.send(request_bytes("GET", "/") * count)
-            await rig.until(lambda: any(connection._writing_paused for connection in rig.edge.connections))
+            await rig.until(lambda: any(connection._writing_paused for connection in rig.connections))
             begun = served
             await asyncio.sleep(0.05)
-            (connection,) = rig.edge.connections
+            (connection,) = rig.connections
             assert served == begun < count
             assert connection._transport.get_write_buffer_size() < 2 * len(answer)
             client.reader._transport.resume_reading()  # type: ignore[attr-defined]

@@ -26,7 +26,7 @@ async def later(rig: Rig, seconds: float) -> None:
 def test_headers_that_do_not_come_end_the_request(way: str) -> None:
     async def story(rig: Rig, client: Client) -> None:
         client.send(f"GET {HEALTH} HTTP/1.1\r\nHost:".encode())
-        await rig.until(lambda: any(connection._reader.in_head for connection in rig.edge.connections))
+        await rig.until(lambda: any(connection._reader.in_head for connection in rig.connections))
         await later(rig, 15)
         client.send(b" t\r\n")  # an occasional byte does not help
         await asyncio.sleep(0.02)
@@ -40,7 +40,7 @@ def test_headers_that_do_not_come_end_the_request(way: str) -> None:
 def test_a_body_that_stops_coming_ends_the_request_and_writes_nothing(way: str, size_bytes: int) -> None:
     async def story(rig: Rig, client: Client) -> None:
         client.send(request_bytes("PUT", BLOBS + "a", bytes(size_bytes))[:-1])
-        await rig.until(lambda: any(connection._reader.in_body for connection in rig.edge.connections))
+        await rig.until(lambda: any(connection._reader.in_body for connection in rig.connections))
         await asyncio.sleep(0.02)
         await later(rig, 29)
         assert not client.reader._buffer  # type: ignore[attr-defined]
@@ -92,7 +92,7 @@ def test_a_client_that_does_not_read_its_answer_is_cut_off(way: str) -> None:
         await client.request("PUT", BLOBS + "a", bytes(64 * 1024 * 1024))
         client.reader._transport.pause_reading()  # type: ignore[attr-defined]
         client.send(request_bytes("GET", BLOBS + "a"))
-        await rig.until(lambda: any(connection._writing_paused for connection in rig.edge.connections))
+        await rig.until(lambda: any(connection._writing_paused for connection in rig.connections))
         await later(rig, 59)
         assert rig.edge.connections
         await later(rig, 61)
@@ -121,7 +121,7 @@ def test_a_client_that_takes_its_answer_bit_by_bit_must_take_enough(
     way: str, bytes_a_second: int, is_cut: bool
 ) -> None:
     async def story(rig: Rig, client: Client) -> None:
-        (connection,) = rig.edge.connections
+        (connection,) = rig.connections
         transport, connection._transport = connection._transport, TricklingTransport()  # type: ignore[assignment]
         trickling = connection._transport
         assert isinstance(trickling, TricklingTransport)
@@ -141,8 +141,8 @@ def test_a_body_that_comes_bit_by_bit_must_come_fast_enough(way: str, bytes_a_se
     async def story(rig: Rig, client: Client) -> None:
         whole = request_bytes("PUT", BLOBS + "a", bytes(LARGE_BYTES))
         client.send(whole[:200])
-        await rig.until(lambda: any(connection._reader.in_body for connection in rig.edge.connections))
-        (connection,) = rig.edge.connections
+        await rig.until(lambda: any(connection._reader.in_body for connection in rig.connections))
+        (connection,) = rig.connections
         stream = connection._reader.stream
         assert stream is not None
         await rig.until(lambda: stream.waited_for)
@@ -172,7 +172,7 @@ def test_a_client_that_goes_on_sending_what_was_refused_is_cut_off(way: str) -> 
         assert refusal(await client.reply()) == (413, "TooLarge")
         for _ in range(14):
             assert len(rig.edge.connections) == 1
-            (connection,) = rig.edge.connections
+            (connection,) = rig.connections
             before_s = connection._progress_s
             await later(rig, 1)
             client.send(b"more")
@@ -189,7 +189,7 @@ def test_a_connection_that_cannot_be_checked_ends_and_the_others_have_their_limi
 
     async def story(rig: Rig, client: Client) -> None:
         assert (await client.request("GET", HEALTH)).status == 200
-        (broken,) = rig.edge.connections
+        (broken,) = rig.connections
         broken.check_deadlines = fail  # type: ignore[method-assign]
         async with rig.client() as second:
             assert (await second.request("GET", HEALTH)).status == 200

@@ -122,7 +122,7 @@ async def start_node(
         tiering,
         tasks=(*tasks, upkeep.repair, serving.replica),
         in_use=in_use,
-        collectors=(rejoiner, recoverer, quorums, opened.room, in_use, *_collectors(common, upkeep, tiering)),
+        collectors=(rejoiner, recoverer, quorums, opened.room, in_use, *_collectors(common, serving, upkeep, tiering)),
         background=BackgroundMetrics((*tasks, *of_archive)),
         locks=opened.locks,
     )
@@ -284,9 +284,10 @@ def _tombstone_collector(common: Common, serving: Serving, tiering: Tiering | No
     )
 
 
-def _collectors(common: Common, upkeep: _Upkeep, tiering: Tiering | None) -> tuple[Collector, ...]:
+def _collectors(common: Common, serving: Serving, upkeep: _Upkeep, tiering: Tiering | None) -> tuple[Collector, ...]:
     """All Prometheus collectors of this node."""
     return (
+        serving.coordinator.metrics,
         common.store.metrics,
         common.parts,
         LinkMetrics(common.endpoint.counters),

@@ -1,8 +1,13 @@
 """A queue for each path, so that a node makes one attempt at a time and does not compete with itself over ballots."""
 
 import asyncio
-from collections import OrderedDict, deque
+from collections import Counter, OrderedDict, deque
+from collections.abc import Iterator
 
+from prometheus_client import Metric
+from prometheus_client.registry import Collector
+
+from impl import metrics
 from impl.errors import Overloaded
 from impl.node.limits import LEASE_BYTES_MAX, LEASES_MAX, PATH_WAITERS_MAX
 from impl.protocol.proposer import Lease
@@ -13,6 +18,7 @@ class AttemptQueues:
 
     def __init__(self) -> None:
         self._waiting: dict[str, deque[asyncio.Future[None]]] = {}
+        self.waits = 0
 
     async def take(self, path: str) -> None:
         """Wait in the path's queue; raises Overloaded if it is full. Pair with `give_back`."""
@@ -22,6 +28,7 @@ class AttemptQueues:
             return
         if len(queue) >= PATH_WAITERS_MAX:
             raise Overloaded(f"{len(queue)} requests wait for {path!r} already; slow down")
+        self.waits += 1
         turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         queue.append(turn)
         try:
@@ -40,6 +47,21 @@ class AttemptQueues:
                 turn.set_result(None)
                 return
         del self._waiting[path]
+
+
+class AttemptMetrics(Collector):
+    """Counts a coordinator's `rounds`, by the class of their message, and the attempts that it `lost`."""
+
+    def __init__(self, queues: AttemptQueues) -> None:
+        self.rounds = Counter[type]()
+        self.lost = 0
+        self._queues = queues
+
+    def collect(self) -> Iterator[Metric]:
+        """The metric families, for Prometheus."""
+        yield metrics.QUORUM_ROUNDS.by({(kind.__name__.lower(),): count for kind, count in self.rounds.items()})
+        yield metrics.QUORUM_LOST.of(self.lost)
+        yield metrics.PATH_WAITS.of(self._queues.waits)
 
 
 class Leases:

@@ -18,7 +18,7 @@ from impl.node.limits import Timing
 from impl.node.replica import records
 from impl.node.replica.naming import LOOKS, Naming
 from impl.node.replica.replica import Replica
-from impl.node.request.attempts import AttemptQueues, Leases
+from impl.node.request.attempts import AttemptMetrics, AttemptQueues, Leases
 from impl.node.request.deciding import Deciding
 from impl.node.request.rounds import Rounds
 from impl.node.topology import Topology
@@ -113,6 +113,7 @@ class Coordinator:
         self._random = random
         self._timing = timing
         self._queues = AttemptQueues()
+        self.metrics = AttemptMetrics(self._queues)
         self._leases = Leases()
         self._reply_epoch = 0
         self.not_ready: Callable[[], str | None] = lambda: None
@@ -198,6 +199,7 @@ class Coordinator:
             try:
                 return await attempt(operation)
             except _Lost as lost:
+                self.metrics.lost += 1
                 operation.highest = max(operation.highest, lost.highest)
                 if operation.full_disks:
                     raise _failed(operation) from None
@@ -322,6 +324,7 @@ class Coordinator:
 
     async def _ask(self, operation: _Operation, request: Request, tally: Tally, nodes: tuple[str, ...]) -> bool:
         """Send to each of `nodes`, which may include this one, and count answers; True if enough took the step."""
+        self.metrics.rounds[type(request)] += 1
         # our own replica may have taken the step already, and may suffice
         is_decided = len(tally.taken) >= tally.needed
         deciding = Deciding(self._peers, nodes, tally.needed, self._timing.last_s, len(tally.taken))

@@ -90,6 +90,7 @@ class Buckets:
         )
         if written.outcome == "refused":
             await self._made_again(bucket, has_acl="x-amz-acl" in call.headers)
+        call.request.written = written
         return Answer(200, (("Location", f"/{name}"),))
 
     async def adopt(self, name: str) -> bool:

@@ -48,6 +48,7 @@ class Deletes:
         target = _target(call)
         version = versions.requested(call.arguments)
         written = await self._delete(call, target, version, write_condition(call), call.write_id(target))
+        call.request.written = written
         return Answer(204, versions.headers_of_delete(call.found, written, version))
 
     async def many(self, call: Call) -> Answer:

@@ -129,6 +129,7 @@ class Objects:
         )
         refuse(call.key, condition, written)
         await self._buckets.guard.settle(call.found, call.path, written, call.request.request_id)
+        call.request.written = written
         return written
 
     # -- reads

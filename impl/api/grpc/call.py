@@ -1,0 +1,129 @@
+"""One gRPC call: who sent it, and its messages in both directions, each within a time limit."""
+
+import asyncio
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from typing import Any, Final
+
+import grpc
+from google.protobuf.message import DecodeError
+from google.protobuf.message_factory import GetMessageClass
+
+from impl.api.grpc.relay import Relay
+from impl.api.grpc.schema import Message
+from impl.api.http.admission import network_of
+from impl.api.http.edge import Edge
+from impl.api.http.in_progress import InProgress
+from impl.client import Client
+from impl.errors import BodyCutShort, InvalidArgument, Overloaded, RequestTimeout
+
+_REPORTED: Final = ("x-amz-", "x-amberio-", "retry-after")
+USER_METADATA: Final = "x-amz-meta-"
+
+
+class Call:
+    """A call of `method`, a protobuf descriptor. `trailers` are sent with its status.
+
+    It holds one of `places` from `enter` to `leave`, and is the `Connection` that they know.
+    """
+
+    def __init__(self, context: Any, method: Any, relay: Relay, edge: Edge, places: "InProgress[Call]") -> None:
+        self.name: str = method.name
+        self.relay = relay
+        self.client = Client(network_of(relay.source_ip))
+        self.request_id = edge.next_request_id()
+        self.metadata: dict[str, str] = {}
+        for name, value in context.invocation_metadata():
+            if isinstance(value, str):
+                self.metadata[name] = f"{self.metadata[name]},{value}" if name in self.metadata else value
+        self.trailers = {"x-amberio-request-id": self.request_id}
+        self.waiting_since_s: float | None = None
+        self.is_cancelled = False
+        self._context = context
+        self._method = method
+        self._edge = edge
+        self._places = places
+        self._has_place = False
+        self._is_displaced = False
+        self._timeout: asyncio.Timeout | None = None
+
+    @property
+    def has_credentials(self) -> bool:
+        """Did the client send any, right or wrong?"""
+        return "authorization" in self.metadata or {"x-access-key", "x-secret-key"} <= self.metadata.keys()
+
+    def enter(self) -> None:
+        """Take a place. Raises Overloaded; call `leave` in any case."""
+        self._has_place = True
+        self.relay.count_calls(1)
+        self._places.begin(self)
+        if not self._places.has_room_for(self):
+            raise Overloaded("too many gRPC calls at once at this node; try again, or use another one")
+
+    def leave(self) -> None:
+        """Give the place back, if that has not happened yet."""
+        if self._has_place:
+            self._has_place = False
+            self.relay.count_calls(-1)
+            self._places.end(self)
+
+    def give_way(self) -> None:
+        """Stop waiting for the client, as others need this place."""
+        self._is_displaced = True
+        if self._timeout is not None and not self._timeout.expired():
+            self._timeout.reschedule(0)
+
+    def report(self, headers: Mapping[str, str]) -> None:
+        """Pass S3's and our own headers of an answer on to the client, as far as gRPC's metadata can hold them."""
+        for name, value in headers.items():
+            is_wanted = name.startswith(_REPORTED) and not name.startswith(USER_METADATA)
+            if is_wanted and value.isascii() and value.isprintable():
+                self.trailers[name] = value
+
+    async def request(self) -> Message:
+        """The first message. Raises as `receive` does."""
+        message = await self.receive()
+        if message is None:
+            raise InvalidArgument("the call has no message")
+        return message
+
+    async def receive(self) -> Message | None:
+        """The next message; None after the last. Raises InvalidArgument, RequestTimeout, Overloaded, BodyCutShort."""
+        async with self._waiting(self._edge.limits.body_stall_s):
+            encoded = await self._context.read()
+        if encoded is grpc.aio.EOF:
+            return None
+        try:
+            return GetMessageClass(self._method.input_type).FromString(encoded)
+        except DecodeError:
+            raise InvalidArgument(f"the message is not a {self._method.input_type.full_name}") from None
+
+    async def reply(self, **fields: object) -> None:
+        """Send a message with these fields. Raises as `send` does."""
+        await self.send(GetMessageClass(self._method.output_type)(**fields))
+
+    async def send(self, message: Message) -> None:
+        """Send a message, no faster than the client reads. Raises RequestTimeout, Overloaded, BodyCutShort."""
+        self._edge.before_bytes()
+        try:
+            async with self._waiting(self._edge.limits.write_stall_s):
+                await self._context.write(message.SerializeToString())
+        except (RequestTimeout, Overloaded):
+            self.relay.abort()  # a status would wait behind the message, and both would stay in memory
+            raise
+
+    @asynccontextmanager
+    async def _waiting(self, limit_s: float) -> AsyncIterator[None]:
+        self.waiting_since_s = self._edge.now_s
+        try:
+            async with asyncio.timeout(0 if self._is_displaced else limit_s) as self._timeout:
+                yield
+        except TimeoutError:
+            if self._is_displaced:
+                raise Overloaded("too many gRPC calls at once at this node, and this one is slow") from None
+            raise RequestTimeout(f"a message took more than {limit_s:g} s; send smaller ones") from None
+        except grpc.aio.BaseError:
+            self.is_cancelled = True
+            raise BodyCutShort("the client has cancelled the call") from None
+        finally:
+            self.waiting_since_s = self._timeout = None

@@ -1,0 +1,28 @@
+"""The metrics of gRPC calls. A node serves them even without gRPC, so this module does not import the library."""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sized
+
+from prometheus_client import Metric
+from prometheus_client.registry import Collector
+
+from impl import metrics
+
+
+class GrpcMetrics(Collector):
+    """Counts finished calls. The server sets `calls` and `connections` to those that are open."""
+
+    def __init__(self) -> None:
+        self.calls: Sized = ()
+        self.connections: Sized = ()
+        self._times = defaultdict[tuple[str, str], metrics.Times](metrics.GRPC_CALL_SECONDS.times)
+
+    def count(self, method: str, code: str, latency_s: float) -> None:
+        """Record a finished call."""
+        self._times[method, code].add(latency_s)
+
+    def collect(self) -> Iterator[Metric]:
+        """The gRPC metric families."""
+        yield metrics.GRPC_CALL_SECONDS.by(self._times)
+        yield metrics.GRPC_IN_FLIGHT.of(len(self.calls))
+        yield metrics.GRPC_CONNECTIONS.of(len(self.connections))

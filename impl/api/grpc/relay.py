@@ -1,0 +1,141 @@
+"""Carries a client's HTTP/2 connection from one of the node's ports to grpcio's server, on the loopback interface.
+
+grpcio cannot take over a socket that was accepted elsewhere. With a relay, gRPC shares the ports, the certificate and
+the limits on connections with HTTP. It also records where a connection comes from, which policies may depend on.
+"""
+
+import asyncio
+from typing import Final
+
+import structlog
+
+from impl.api.http.edge import Edge
+
+LOOPBACK: Final = "127.0.0.1"
+
+log = structlog.get_logger(__name__)
+
+
+class Relays:
+    """The open relays to the server at `port`, by the name that grpcio has for their end of the connection."""
+
+    def __init__(self, edge: Edge, port: int) -> None:
+        self.edge = edge
+        self.port = port
+        self.by_peer: dict[str, Relay] = {}
+
+    def take_over(self, transport: asyncio.Transport, source_ip: str, received: bytes) -> None:
+        """Relay this connection from now on; `received` has been read from it already."""
+        relay = Relay(self, transport, source_ip)
+        transport.set_protocol(relay)
+        if self.edge.connections.admit(relay):
+            relay.open(received)
+        else:
+            relay.abort()
+
+
+class Relay(asyncio.Protocol):
+    """The client's side of a relay. Neither side is read faster than the other takes the bytes."""
+
+    def __init__(self, relays: Relays, transport: asyncio.Transport, source_ip: str) -> None:
+        self.source_ip = source_ip
+        self.is_tls = transport.get_extra_info("ssl_object") is not None
+        self._relays = relays
+        self._edge = relays.edge
+        self._client = transport
+        self._server: asyncio.Transport | None = None
+        self._connecting: asyncio.Task[None] | None = None
+        self._early = b""
+        self._peer = ""
+        self._calls = 0
+        self._used_s = self._edge.now_s
+
+    def open(self, received: bytes) -> None:
+        """Connect to the server, and send it what was `received` so far."""
+        self._early = received
+        self._client.pause_reading()
+        self._connecting = asyncio.create_task(self._connect())
+
+    async def _connect(self) -> None:
+        loop = asyncio.get_running_loop()
+        try:
+            server, _ = await loop.create_connection(lambda: _ServerSide(self._client), LOOPBACK, self._relays.port)
+        except OSError as error:
+            log.warning("gRPC connection refused", source_ip=self.source_ip, reason=error.strerror)
+            self.abort()
+            return
+        if self._client.is_closing():
+            server.abort()
+            return
+        self._server = server
+        self._peer = f"ipv4:{LOOPBACK}:{server.get_extra_info('sockname')[1]}"
+        self._relays.by_peer[self._peer] = self
+        early, self._early = self._early, b""
+        server.write(early)
+        self._client.resume_reading()
+
+    def count_calls(self, more: int) -> None:
+        """A call has begun (1) or ended (-1)."""
+        self._calls += more
+        self._used_s = self._edge.now_s
+
+    # -- called by the event loop
+
+    def data_received(self, data: bytes) -> None:
+        if self._server is None:
+            self._early += data
+        elif not self._server.is_closing():
+            self._server.write(data)
+
+    def pause_writing(self) -> None:
+        if self._server is not None and not self._server.is_closing():
+            self._server.pause_reading()
+
+    def resume_writing(self) -> None:
+        if self._server is not None and not self._server.is_closing():
+            self._server.resume_reading()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._edge.connections.leave(self)
+        if self._relays.by_peer.get(self._peer) is self:  # the port may belong to a newer relay by now
+            del self._relays.by_peer[self._peer]
+        if self._server is not None:
+            self._server.abort()
+
+    # -- called by the edge (`OpenConnection`)
+
+    @property
+    def idle_since_s(self) -> float | None:
+        return None if self._calls else self._used_s
+
+    def check_deadlines(self) -> None:
+        """Cut off a client that does not read its last answers. Calls have their own time limits."""
+        is_stalled = not self._calls and self._edge.now_s - self._used_s > self._edge.limits.write_stall_s
+        if is_stalled and self._client.get_write_buffer_size():
+            self.abort()
+
+    def drain(self) -> None:
+        """Nothing to do: the server sends GOAWAY, and closes the connection after its last call."""
+
+    def abort(self) -> None:
+        self._client.abort()
+
+
+class _ServerSide(asyncio.Protocol):
+    def __init__(self, client: asyncio.Transport) -> None:
+        self._client = client
+
+    def data_received(self, data: bytes) -> None:
+        if not self._client.is_closing():
+            self._client.write(data)
+
+    def pause_writing(self) -> None:
+        if not self._client.is_closing():
+            self._client.pause_reading()
+
+    def resume_writing(self) -> None:
+        if not self._client.is_closing():
+            self._client.resume_reading()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._client.close()

@@ -1,0 +1,145 @@
+"""grpcio's server on the node's event loop: admits each call, runs its method to the end, and sends its status."""
+
+import asyncio
+import logging
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Any, Final
+
+import grpc
+import structlog
+
+from impl.api.grpc import schema, standard
+from impl.api.grpc.call import Call
+from impl.api.grpc.gateway import Gateway
+from impl.api.grpc.metrics import GrpcMetrics
+from impl.api.grpc.object_store import Method, ObjectStore
+from impl.api.grpc.relay import LOOPBACK, Relays
+from impl.api.grpc.statuses import Refused
+from impl.api.http.edge import Edge
+from impl.api.http.in_progress import InProgress
+from impl.api.http.routes import Route
+from impl.api.s3.wire.error_answers import answer
+from impl.client import CLIENT
+from impl.config.settings import GrpcSettings
+from impl.errors import AmberioError
+
+STANDARD_CALLS_MAX: Final = 32
+"""Health checks and reflection have places of their own, so that a busy node still answers them."""
+STREAMS_PER_CONNECTION_MAX: Final = 100
+DETAILS_CHARACTERS_MAX: Final = 500
+
+log = structlog.get_logger(__name__)
+
+
+class GrpcServer:
+    """The gRPC API of one node, on the HTTP/2 connections of `edge`."""
+
+    def __init__(
+        self, settings: GrpcSettings, edge: Edge, s3: Route, is_ready: Callable[[], bool], metrics: GrpcMetrics
+    ) -> None:
+        self._edge = edge
+        self._metrics = metrics
+        self._running: set[asyncio.Task[tuple[grpc.StatusCode, str]]] = set()
+        self._server = grpc.aio.server(options=tuple(_options(settings, edge).items()))
+        self._relays = Relays(edge, self._server.add_insecure_port(f"{LOOPBACK}:0"))
+        self._health = standard.Health(is_ready, edge.clock)
+        places, reserved = InProgress[Call](settings.calls_max), InProgress[Call](STANDARD_CALLS_MAX)
+        store = ObjectStore(Gateway(s3, edge), settings.message_bytes_max)
+        self._add(schema.SERVICE, schema.object_store(), store.methods(), places)
+        health = {"Check": self._health.check, "Watch": self._health.watch}
+        self._add(standard.HEALTH.full_name, standard.HEALTH, health, reserved)
+        for name in (standard.REFLECTION.full_name, standard.REFLECTION_V1):
+            self._add(name, standard.REFLECTION, {"ServerReflectionInfo": standard.reflect}, reserved)
+        metrics.calls, metrics.connections = places, self._relays.by_peer
+
+    async def start(self) -> None:
+        """Serve from now on."""
+        logging.getLogger("grpc._cython.cygrpc").addFilter(_is_worth_logging)
+        await self._server.start()
+        self._edge.http2 = self._relays.take_over
+
+    async def stop(self, drain_s: float) -> None:
+        """Send clients elsewhere, and let their calls finish for `drain_s` seconds."""
+        self._health.is_stopping = True
+        await self._server.stop(drain_s)
+
+    def _add(self, name: str, service: Any, methods: Mapping[str, Method], places: InProgress[Call]) -> None:
+        """Each method is registered as a stream in both directions, which is the same on the wire.
+
+        grpcio would read the message of a unary call before that is admitted, and without a time limit.
+        """
+        handlers = {
+            each: grpc.stream_stream_rpc_method_handler(
+                partial(self._handle, service.methods_by_name[each], method, places)
+            )
+            for each, method in methods.items()
+        }
+        self._server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(name, handlers),))
+
+    async def _handle(self, descriptor: Any, method: Method, places: InProgress[Call], _: object, context: Any) -> None:
+        relay = self._relays.by_peer.get(context.peer())
+        if relay is None:
+            await context.abort(grpc.StatusCode.UNAVAILABLE, "this port is internal; connect to the node's address")
+            return
+        call = Call(context, descriptor, relay, self._edge, places)
+        # grpcio cancels this task when the client gives up. As with HTTP, that must not interrupt an operation of
+        # several steps, such as a write that has yet to check that its bucket still exists.
+        task = asyncio.create_task(self._run(method, call))
+        self._running.add(task)
+        task.add_done_callback(self._running.discard)
+        try:
+            code, details = await asyncio.shield(task)
+        except asyncio.CancelledError:
+            call.is_cancelled = True
+            raise
+        self._edge.before_bytes()
+        context.set_trailing_metadata(tuple(call.trailers.items()))
+        context.set_code(code)
+        context.set_details(details[:DETAILS_CHARACTERS_MAX])
+
+    async def _run(self, method: Method, call: Call) -> tuple[grpc.StatusCode, str]:
+        """The status of the call, and its text; never raises."""
+        began_s = self._edge.clock.monotonic_s()
+        code, details = grpc.StatusCode.OK, ""
+        CLIENT.set(call.client)
+        try:
+            call.enter()
+            await method(call)
+        except Exception as error:
+            refused = _refusal(call, error)
+            call.report(refused.headers | {"x-amberio-code": refused.code})
+            code = grpc.StatusCode.CANCELLED if call.is_cancelled else refused.status_code(call.has_credentials)
+            details = str(refused)
+        finally:
+            call.leave()
+        self._metrics.count(call.name, code.name, self._edge.clock.monotonic_s() - began_s)
+        return code, details
+
+
+def _refusal(call: Call, error: Exception) -> Refused:
+    if isinstance(error, Refused):
+        return error
+    if not isinstance(error, AmberioError):
+        log.error("gRPC call failed", method=call.name, request_id=call.request_id, exc_info=error)
+    reply = answer(error)
+    return Refused(reply.status, reply.code, reply.message, dict(reply.headers))
+
+
+def _is_worth_logging(record: logging.LogRecord) -> bool:
+    """grpcio logs an error, with a traceback, whenever a client has gone before its status is sent."""
+    return not (record.exc_info and type(record.exc_info[1]).__name__ == "ExecuteBatchError")
+
+
+def _options(settings: GrpcSettings, edge: Edge) -> dict[str, int]:
+    return {
+        "grpc.max_receive_message_length": settings.message_bytes_max,
+        "grpc.max_concurrent_streams": STREAMS_PER_CONNECTION_MAX,
+        "grpc.max_connection_idle_ms": _milliseconds(edge.limits.idle_s),
+        "grpc.server_handshake_timeout_ms": _milliseconds(edge.limits.header_s),
+        "grpc.so_reuseport": 0,  # or two nodes on one machine might get the same port
+    }
+
+
+def _milliseconds(seconds: float) -> int:
+    return min(int(seconds * 1000), 2**31 - 1)
