@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from checker.load import spelled
 from integration.alterations import ALTERATIONS, NOWHERE, Alteration, Site
-from integration.judging import MANIFEST, OF_A_LOST_DISK, Behaviour, Entry
+from integration.judging import MANIFEST, OF_A_LOST_DISK, OF_LEASES, Behaviour, Entry
 
 SITES: Final = 2  # for each way to corrupt
 SHORT: Final = 150  # events; longer traces are used only if there is no other
@@ -277,7 +277,7 @@ def corpus(sources: Sequence[Behaviour]) -> list[Corruption]:
 def _ways() -> Iterator[tuple[str, str, Make]]:
     for how in ALTERATIONS:
         yield how.kind, f"{how.field}: {how.variant}", partial(_altered, how)
-    for kind in (kind for kind in MANIFEST.kinds if kind not in OF_A_LOST_DISK):
+    for kind in (kind for kind in MANIFEST.kinds if kind not in OF_A_LOST_DISK | OF_LEASES):
         yield kind, "dropped", dropped
         yield kind, "doubled", doubled
         yield kind, "path", moved

@@ -305,3 +305,40 @@ def a_rejoin_with_too_few_promises(story: HealingStory) -> None:
 def a_rejoin_with_a_promise_that_never_came(story: HealingStory) -> None:
     story.write(A)
     story.rejoin(story.prepare(by=["n1"]), accepted=[LATE_ROUND, LOST], counted=list(OTHERS))
+
+
+# -- read leases
+
+
+@_against("ReplayClaim", "MayChange")
+def a_claim_under_a_lease(story: HealingStory) -> None:
+    story.add("n1", "Grant", holder="n2")
+    story.write(A)
+    del story.entries[2:]
+
+
+@_against("ReplayAccept", "MayChange")
+def an_acceptance_under_a_lease(story: HealingStory) -> None:
+    story.add(LOST, "Grant", holder="n2")
+    story.entries.remove(story.write(A))
+
+
+@_against("ReplayAdopt", "MayChange")
+def an_adoption_under_a_lease(story: HealingStory) -> None:
+    story.write(A, on=OTHERS)
+    story.add(LOST, "Grant", holder="n2")
+    story.adopt(LOST, story.report("n1"))
+
+
+@_against("ReplayRejoin", "MayChange")
+def a_rejoin_under_a_lease(story: HealingStory) -> None:
+    story.write(A)
+    story.add(LOST, "Grant", holder="n2")
+    story.rejoin(story.prepare())
+
+
+@_against("Recall", "Holders")
+def a_recall_that_does_not_wait_for_a_holder(story: HealingStory) -> None:
+    story.write(A)
+    story.add("n1", "Grant", holder="n2")
+    story.add("n1", "Recall", released=["n1", "n3"], waited_ms=1099)

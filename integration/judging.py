@@ -34,6 +34,8 @@ SLOTS: Final = 2**31  # so many that each path has its own
 BIN: Final = Path(sys.executable).parent
 MANIFEST: Final[Manifest] = manifests.read(ROOT / "spec" / "register.toml")
 OF_A_LOST_DISK: Final = frozenset(("Lose", "Meet", "Gather", "Tell", "Rejoin", "Back"))
+OF_LEASES: Final = frozenset(("Grant", "Recall"))
+"""Only buckets have these, and most changes of them are honest, too. healing_forgeries.py breaks each rule."""
 """Events that occur only in runs that lose a disk, or a row of one."""
 
 Fields = dict[str, Any]

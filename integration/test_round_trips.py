@@ -1,5 +1,6 @@
 """One round trip between nodes for a PUT, a GET and a LIST in the common case, counted on the wire."""
 
+import hashlib
 import time
 from collections import Counter
 from collections.abc import Iterator
@@ -8,13 +9,14 @@ from pathlib import Path
 import pytest
 
 from integration.cluster import Nodes, running
+from integration.s3_cluster import S3Nodes
 from integration.wiretap import Wiretap
 
 
 class Tapped:
     """Three nodes, with a wiretap on each connection from n1 to the others."""
 
-    def __init__(self, nodes: Nodes, taps: dict[str, Wiretap]) -> None:
+    def __init__(self, nodes: S3Nodes, taps: dict[str, Wiretap]) -> None:
         self.nodes = nodes
         self._taps = taps
 
@@ -27,11 +29,15 @@ class Tapped:
             tap.frames.clear()
         return total
 
+    def leased_reads(self) -> int:
+        """How often n1 has asked another node about a leased register so far."""
+        return sum(tap.leased_reads for tap in self._taps.values())
+
 
 @pytest.fixture(scope="module")
 def tapped(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Tapped]:
     root: Path = tmp_path_factory.mktemp("tapped")
-    nodes = Nodes(root, 3)
+    nodes = S3Nodes(root, 3)
     taps = {name: Wiretap(nodes.ports[name]) for name in ("n2", "n3")}
     nodes.routes = {"n1": {name: tap.address for name, tap in taps.items()}}
     with running(nodes):
@@ -76,3 +82,31 @@ def test_a_list_is_one_round_trip(tapped: Tapped) -> None:
     tapped.frames()
     assert len(tapped.nodes.page("n1", prefix="listed/", limit="100")["items"]) == 20
     assert tapped.frames() == {"scan": 2, "rows": 2}
+
+
+REPEATS = 20
+OBJECT = {"Bucket": "trips", "Key": "key"}
+
+
+@pytest.mark.parametrize(
+    ("operation", "arguments", "frame"),
+    [
+        ("put_object", OBJECT, "ask"),
+        ("put_object", OBJECT | {"IfMatch": f'"{hashlib.md5().hexdigest()}"'}, "ask"),
+        ("get_object", OBJECT, "ask"),
+        ("head_object", OBJECT, "ask"),
+        ("list_objects_v2", {"Bucket": "trips"}, "scan"),
+    ],
+)
+def test_an_s3_request_is_one_round_trip(tapped: Tapped, operation: str, arguments: dict[str, str], frame: str) -> None:
+    """Beside the renewals of the bucket's lease, which depend on time, and not on the number of requests."""
+    s3 = tapped.nodes.client()
+    s3.create_bucket(Bucket="trips")
+    s3.put_object(**OBJECT)
+    tapped.frames()
+    before = tapped.leased_reads()
+    for _ in range(REPEATS):
+        getattr(s3, operation)(**arguments)
+    frames, renewals = tapped.frames(), tapped.leased_reads() - before
+    assert Counter(ask=frames["ask"] - renewals, scan=frames["scan"]) == Counter({frame: 2 * REPEATS})
+    assert renewals < 2 * REPEATS, "each request has read its bucket"

@@ -8,9 +8,12 @@ import struct
 import threading
 from collections import Counter
 
+import msgspec
+
 RECORD = struct.Struct("!I16s")
 HEADER = struct.Struct("!IIB")
 NAMES = {1: "ask", 2: "answer", 3: "scan", 4: "rows", 5: "put_part", 6: "stored", 7: "get_part", 8: "part_follows"}
+LEASED = ("/b/", "/c/")
 
 
 class Wiretap:
@@ -18,6 +21,8 @@ class Wiretap:
 
     def __init__(self, target_port: int) -> None:
         self.frames: Counter[str] = Counter()
+        self.leased_reads = 0
+        """How many of the requests were about a bucket, or another register that is leased."""
         self._target_port = target_port
         self._listening = socket.create_server(("127.0.0.1", 0))
         self.address = f"127.0.0.1:{self._listening.getsockname()[1]}"
@@ -67,5 +72,7 @@ class Wiretap:
                 at += HEADER.size + length
                 if kind in NAMES:
                     self.frames[NAMES[kind]] += 1
+                if NAMES.get(kind) == "ask":
+                    self.leased_reads += msgspec.msgpack.decode(rest[at - length : at])[1].startswith(LEASED)
             rest = rest[end:]
         return rest

@@ -43,6 +43,7 @@ from tracegen.systems.amberio.workload.final import read_everything
 from tracegen.systems.amberio.workload.first import write_first
 from tracegen.systems.amberio.workload.mix import Script
 from tracegen.systems.amberio.workload.pace import Appointments, Arrivals, Pace, think
+from tracegen.systems.amberio.workload.settings_race import SettingsRace
 from tracegen.unnoticed import noticed
 from tracegen.writing import to_toml
 
@@ -285,6 +286,8 @@ class _Run:
         duration_s = self._scenario.duration_s
         try:
             async with asyncio.timeout(duration_s + LOAD_GRACE_S), asyncio.TaskGroup() as tasks:
+                if self._scenario.workload.settings_every_s:
+                    tasks.create_task(self._change_settings())
                 if self._scenario.operations:
                     self._follow_the_list(tasks)
                 else:
@@ -293,6 +296,9 @@ class _Run:
             raise HarnessError(
                 f"clients still wait {LOAD_GRACE_S:g} s after the load's end; use a shorter deadline_s"
             ) from None
+
+    async def _change_settings(self) -> None:
+        self._problems.extend(await SettingsRace(self._shared).run(self._scenario.duration_s))
 
     def _draw_the_load(self, tasks: asyncio.TaskGroup) -> None:
         load, duration_s = self._scenario.workload, self._scenario.duration_s

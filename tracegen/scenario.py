@@ -139,6 +139,8 @@ class Workload:
 
     `patience_s`: how long an operation may take at a node that no fault has hit; it must not fail there either
     (`unnoticed.py`). 0: no such check.
+
+    `settings_every_s`: with S3, how often one client changes the bucket, which others read at every node; 0: never.
     """
 
     api: str = "native"
@@ -154,6 +156,7 @@ class Workload:
     deadline_s: float = 0.7
     retries: int = 2
     patience_s: float = 0.0
+    settings_every_s: float = 0.0
     mix: Mapping[str, float] = field(default_factory=lambda: {"put": 40.0, "get": 50.0, "delete": 4.0, "list": 1.0})
     parts_max: int = 1
     repeat_share: float = 0.0
@@ -359,7 +362,7 @@ def _cluster(reader: TableReader) -> ClusterShape:
     return shape
 
 
-OF_LISTED: Final = ("api", "versioning", "deadline_s", "patience_s")
+OF_LISTED: Final = ("api", "versioning", "deadline_s", "patience_s", "settings_every_s")
 """The fields of a workload that count beside listed operations."""
 _BUCKET: Final = re.compile("[a-z0-9][a-z0-9-]{1,61}[a-z0-9]")
 
@@ -390,6 +393,7 @@ def _workload(reader: TableReader, *, is_listed: bool) -> Workload:
         deadline_s=reader.number("deadline_s", usual.deadline_s, 0.05, 60),
         retries=reader.integer("retries", usual.retries, 0, 10),
         patience_s=reader.number("patience_s", usual.patience_s, 0, 60),
+        settings_every_s=reader.number("settings_every_s", usual.settings_every_s, 0, 60),
         mix=reader.weights("mix", operations.KINDS_OF[api], usual.mix),
         parts_max=reader.integer("parts_max", usual.parts_max, 1, operations.PARTS_MAX),
         repeat_share=reader.number("repeat_share", usual.repeat_share, 0, 1),

@@ -12,7 +12,6 @@ BENCHMARKS = (
     "simulator",
     "guided",
     "shrinking",
-    "second_read",
     "healing",
     "archive",
     "healing_cost",

@@ -142,6 +142,10 @@ class Peers:
         """Report to a node that it has not accepted what `source` has accepted at this ballot; raises PeerError."""
         await self._bulk[node].converse(Kind.BEHIND, wire.encode(wire.Behind(path, source, accepted)), timeout_s)
 
+    async def recall(self, node: str, path: str, timeout_s: float) -> None:
+        """Have a node give up its read lease of a path; raises PeerError."""
+        await self._control[node].converse(Kind.RECALL, wire.encode(path), timeout_s)
+
     async def ask_life(self, node: str, timeout_s: float) -> wire.Life:
         """The latest life of this node that another one knows, and the marks of its disks; raises PeerError."""
         payload = wire.encode(wire.AskLife(self._identity.node_id))

@@ -60,6 +60,7 @@ class PeerServer:
     def __init__(self, endpoint: Endpoint, peers: Dialling, registers: Registers, parts: Parts) -> None:
         self.on_meet: Callable[[str, str, tuple[int, ...] | None], str] = lambda node, cause, slots: ""
         self.on_behind: Callable[[str, str, Ballot], None] = lambda path, source, accepted: None
+        self.on_recall: Callable[[str], None] = lambda path: None
         self._lives = endpoint.lives
         self._liveness = endpoint.liveness
         self._peers = peers
@@ -116,6 +117,9 @@ class PeerServer:
         elif kind is Kind.BEHIND:
             behind = wire.decode_behind(payload)
             self.on_behind(behind.path, behind.source, behind.accepted)
+            link.send(Kind.NOTED, request_id, b"")
+        elif kind is Kind.RECALL:
+            self.on_recall(wire.decode_path(payload))
             link.send(Kind.NOTED, request_id, b"")
         elif kind is Kind.PUT_PART:
             self._busy(link, 1)

@@ -62,6 +62,7 @@ class Kind(IntEnum):
     CHOSEN = 40  # Deletions; no answer
     HAVE = 41  # Deletions
     LACKING = 42  # Lacking
+    RECALL = 43  # the path of a read lease; NOTED answers it
 
 
 class Scan(msgspec.Struct, frozen=True, array_like=True):
@@ -215,6 +216,7 @@ class KnownPage(msgspec.Struct, frozen=True, array_like=True):
 encode: Final = msgspec.msgpack.Encoder().encode
 decode_ask: Final = msgspec.msgpack.Decoder(Prepare | Accept | Read).decode
 decode_answer: Final = msgspec.msgpack.Decoder(State | Refusal | Failure).decode
+decode_path: Final = msgspec.msgpack.Decoder(str).decode
 decode_scan: Final = msgspec.msgpack.Decoder(Scan).decode
 decode_at: Final = msgspec.msgpack.Decoder(At).decode
 decode_deletions: Final = msgspec.msgpack.Decoder(Deletions).decode

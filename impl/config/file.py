@@ -231,7 +231,9 @@ def _read_limits(section: Section, nodes: int) -> Limits:
     values: dict[str, int | float] = {}
     for name in Limits.__struct_fields__:
         default = getattr(usual, name)
-        if isinstance(default, int):
+        if isinstance(default, bool):
+            values[name] = section.boolean(name, default)
+        elif isinstance(default, int):
             values[name] = section.integer(name, default, low=1, high=2**50)
         else:
             values[name] = section.number(name, default, above=0.0, or_zero=name == "lame_duck_s")

@@ -74,12 +74,14 @@ class Limits(HttpLimits, frozen=True):
     `lame_duck_s` is how long a node still serves after SIGTERM while its health check answers 503, `drain_s` how long
     it then waits for requests to finish (impl/server/stopping.py). `request_s` is how long a write or read may wait for
     its quorum, or for memory; `cache_bytes` bounds the registers kept in memory, `uploads_bytes_max` and
-    `downloads_bytes_max` bodies above 64 KiB while they are on their way.
+    `downloads_bytes_max` bodies above 64 KiB while they are on their way. Without `read_leases`, each request reads its
+    bucket and its identity from a quorum (impl/node/request/read_leases.py).
     """
 
     lame_duck_s: float = 0.0
     drain_s: float = 10.0
     request_s: float = 5.0
+    read_leases: bool = True
     cache_bytes: int = 64 * 1024 * 1024
     uploads_bytes_max: int = 128 * 1024 * 1024
     downloads_bytes_max: int = 128 * 1024 * 1024

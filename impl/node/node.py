@@ -23,6 +23,7 @@ from impl.node.archiving.tiering import Lag, Tiering
 from impl.node.request import locks
 from impl.node.request.coordinator import Chosen, Coordinator
 from impl.node.request.lister import Lister, Listing
+from impl.node.request.read_leases import ReadLeases
 from impl.node.request.reader import Reader
 from impl.node.request.uploads import BodySource, Uploads, inline, unless_replaced
 from impl.node.status import Member, Status
@@ -30,6 +31,7 @@ from impl.node.topology import Topology
 from impl.protocol import events
 from impl.protocol.change import Change, Condition, holds, is_attempt_of
 from impl.protocol.events import Outcome
+from impl.protocol.read_leases import LEASED
 from impl.protocol.retention import NO_LOCK, Clearance, QuorumTime
 from impl.trace import Tracer
 
@@ -68,6 +70,7 @@ class Requests:
     reader: Reader
     lister: Lister
     uploads: Uploads
+    leases: ReadLeases
 
 
 class Node:
@@ -90,6 +93,7 @@ class Node:
         self._locate = topology.locate
         self._coordinator = requests.coordinator
         self._reader = requests.reader
+        self._leases = requests.leases
         self._lister = requests.lister
         self._uploads = requests.uploads
         self._tiering = tiering
@@ -314,6 +318,8 @@ class Node:
 
     async def head(self, path: str) -> Head | None:
         """The path's head, with its inline body if it has one: None if never written, `deleted` for a tombstone."""
+        if path.startswith(LEASED):
+            return await self._leases.head(path)
         return await (self._reader.head(path) if self._tiering is None else self._tiering.look_for(path))
 
     def body(self, path: str, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]:

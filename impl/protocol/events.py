@@ -284,6 +284,22 @@ class Read(Event, frozen=True, tag="Read", kw_only=True):
     generation: Count
 
 
+class Grant(Event, frozen=True, tag="Grant", kw_only=True):
+    """A replica grants a read lease with its report: it takes no other head before it has recalled that."""
+
+    holder: NodeId
+
+
+class Recall(Event, frozen=True, tag="Recall", kw_only=True):
+    """A replica has ended its grants: the nodes in `released` have given up their read leases.
+
+    Its grants to other nodes are at least `waited_ms` old.
+    """
+
+    released: tuple[NodeId, ...]
+    waited_ms: Count
+
+
 class Look(Event, frozen=True, tag="Look", kw_only=True):
     """A node that knows the head, chosen at `accepted`, checks what the archive holds.
 
@@ -453,6 +469,8 @@ TraceEvent = (
     | Acknowledge
     | Report
     | Read
+    | Grant
+    | Recall
     | Adopt
     | Collect
     | Floor

@@ -28,11 +28,15 @@ class Accept(msgspec.Struct, frozen=True, tag="accept", array_like=True):
 
 
 class Read(msgspec.Struct, frozen=True, tag="read", array_like=True):
-    """Ask what is accepted. `read` identifies the read in traces; without `body`, the head omits its inline body."""
+    """Ask what is accepted. `read` identifies the read in traces; without `body`, the head omits its inline body.
+
+    `holder` is the sender, if it also asks for a read lease (spec: Leases).
+    """
 
     path: str
     read: str
     body: bool = False
+    holder: str = ""
 
 
 class State(msgspec.Struct, frozen=True, tag="state", array_like=True):
@@ -41,6 +45,7 @@ class State(msgspec.Struct, frozen=True, tag="state", array_like=True):
     One shape answers all three requests, as in the spec: an acceptor that accepted with `next` has promised `next`.
     `event` is the id of the acceptor's own trace event. Promises and reports also state what is recorded about the
     archive (`Archived`), and whether it refuses the head (`Refused`), for a replica that takes the head over.
+    `is_granted`: the report comes with the read lease that was asked for.
     """
 
     promised: Ballot
@@ -50,6 +55,7 @@ class State(msgspec.Struct, frozen=True, tag="state", array_like=True):
     archived: int = 0
     is_settled: bool = False
     set_aside: SetAside | None = None
+    is_granted: bool = False
 
 
 class Refusal(msgspec.Struct, frozen=True, tag="refusal", array_like=True):

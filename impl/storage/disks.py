@@ -256,6 +256,9 @@ class Disks(Collector):
     def cached(self, path: str) -> Register | None:
         return self._store_of(path).cached(path)
 
+    def is_changing(self, path: str) -> bool:
+        return self._store_of(path).is_changing(path)
+
     async def read(self, path: str) -> Register:
         return await self._store_of(path).read(path)
 

@@ -44,6 +44,10 @@ class Registers(Protocol):
         """The published register, if it is in memory."""
         ...
 
+    def is_changing(self, path: str) -> bool:
+        """Is a step of this path decided, and not yet published?"""
+        ...
+
     async def read(self, path: str) -> Register:
         """The published register (VIRGIN if nothing was ever promised), noted in the trace.
 

@@ -115,6 +115,9 @@ class Acceptors(Queries):
     def cached(self, path: str) -> Register | None:
         return self._cache.get(path) if self._broken is None else None
 
+    def is_changing(self, path: str) -> bool:
+        return path in self._in_flight
+
     def floors(self, slots: Collection[int]) -> list[tuple[int, Register]]:
         return [(slot, self._floors[slot]) for slot in slots if slot in self._floors]
 

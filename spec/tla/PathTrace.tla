@@ -62,6 +62,7 @@ ReplayRejoin(e) ==
     /\ Rejoin_deleted(e) = Deleted(RejoinHead(e))
     /\ Rejoin_versions(e) = Ids(RejoinHead(e))
     /\ Rejoin_write_id(e) = LastWrite(RejoinHead(e))
+    /\ MayChange(Rejoin_node(e))
     /\ Rejoin(Rejoin_node(e), Rejoin_ballot(e), Rejoin_counted(e))
     /\ LoseRecord(Rejoin_node(e))
 
@@ -69,12 +70,21 @@ ReplayLose(e) ==
     /\ Lose(Lose_node(e))
     /\ ForgetAll(Lose_node(e))
 
+(* Read leases.  These events concern their own node alone, so they commute with all others. *)
+GrantMs == 1100
+
+ReplayGrant(e) ==
+    /\ Grant(Grant_node(e), Grant_holder(e))
+
+ReplayRecall(e) ==
+    /\ Recall(Recall_node(e), Recall_released(e), Recall_waited_ms(e) >= GrantMs)
+
 -----------------------------------------------------------------------------
 (* Only events that look at archive records need them.  TLC traverses the whole state *)
 (* for each event, so whatever a trace never mentions is left out of its states.      *)
 RegisterKinds ==
     { K_Accept, K_Report, K_Read, K_Acknowledge, K_Propose, K_Promise, K_Prepare, K_Claim,
-      K_Refuse, K_Adopt, K_Floor }
+      K_Refuse, K_Adopt, K_Floor, K_Grant, K_Recall }
 OnRecord(t) ==
     IF \A i \in 1..Len(Traces[t]) : Kind(Traces[t][i]) \in RegisterKinds THEN {} ELSE TraceNode
 
@@ -82,6 +92,7 @@ TraceInit ==
     /\ trace \in 1..Len(Traces)
     /\ cursor = 1
     /\ unanswered = <<>>
+    /\ granted = {}
     /\ InitWith(Param_replicas(trace), Param_preferred(trace), Param_write_quorum(trace))
     /\ TieringInit(OnRecord(trace))
 
@@ -93,11 +104,14 @@ TraceNext ==
        \/ Kind(Event) = K_Collect /\ ReplayCollect(Event)
        \/ Kind(Event) = K_Lose /\ ReplayLose(Event)
        \/ Kind(Event) = K_Rejoin /\ ReplayRejoin(Event)
+       \/ Kind(Event) = K_Grant /\ ReplayGrant(Event) /\ UNCHANGED <<vars, tieringVars>>
+       \/ Kind(Event) = K_Recall /\ ReplayRecall(Event) /\ UNCHANGED <<vars, tieringVars>>
+    /\ Kind(Event) \notin {K_Grant, K_Recall} => UNCHANGED granted
     /\ cursor' = cursor + 1
     /\ unanswered' = UnansweredAfter(Event)
     /\ UNCHANGED trace
 
-TraceSpec == TraceInit /\ [][TraceNext]_<<vars, tieringVars, trace, cursor, unanswered>>
+TraceSpec == TraceInit /\ [][TraceNext]_<<vars, tieringVars, granted, trace, cursor, unanswered>>
 
 (* A constraint that prints each trace whose end is reached: the checker takes the set *)
 (* difference.                                                                         *)

@@ -9,7 +9,7 @@
 (* that RegisterMC checks.  Every parameter comes from the event, so there *)
 (* is nothing to search.                                                   *)
 (***************************************************************************)
-EXTENDS Healing, TraceData
+EXTENDS Healing, Grants, TraceData
 
 VARIABLE
     unanswered     \* ballot -> outcome: what was proposed here and not acknowledged yet, with the
@@ -62,6 +62,7 @@ ReplayClaim(e) ==
     /\ Claim_etag(e) = Etag(Apply(ClaimChange(e), NoHead))
     /\ Claim_deleted(e) = Deleted(Apply(ClaimChange(e), NoHead))
     /\ Claim_versions(e) = Ids(Apply(ClaimChange(e), NoHead))
+    /\ MayChange(Claim_node(e))
     /\ Claim(Claim_node(e), Claim_ballot(e), Claim_next(e), ClaimChange(e))
 
 ProposeChange(e) ==
@@ -100,6 +101,7 @@ ReplayAccept(e) ==
     /\ Accept_deleted(e) = Deleted(proposed[Accept_ballot(e)].head)
     /\ Accept_versions(e) = Ids(proposed[Accept_ballot(e)].head)
     /\ Accept_write_id(e) = LastWrite(proposed[Accept_ballot(e)].head)
+    /\ MayChange(Accept_node(e))
     /\ Accept(Accept_node(e), Accept_ballot(e))
 
 ReplayAdopt(e) ==
@@ -112,6 +114,7 @@ ReplayAdopt(e) ==
     /\ Adopt_deleted(e) = Deleted(proposed[Adopt_ballot(e)].head)
     /\ Adopt_versions(e) = Ids(proposed[Adopt_ballot(e)].head)
     /\ Adopt_write_id(e) = LastWrite(proposed[Adopt_ballot(e)].head)
+    /\ MayChange(Adopt_node(e))
     /\ Adopt(Adopt_node(e), Adopt_ballot(e))
 
 (* What was forgotten of this path is no longer known, so the event cannot report what it found. *)

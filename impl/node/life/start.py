@@ -84,6 +84,7 @@ async def start_node(
     rejoiner = _rejoiner(common, serving)
     upkeep = _upkeep(common, serving, tiering, opened.room)
     server = PeerServer(common.endpoint, common.peers, serving.replica, common.parts)
+    server.on_recall = serving.leases.release
     server.on_meet = _on_meet(common, serving, upkeep)
     serving.replica.before_reporting = upkeep.collector.quiet
     recoverer = Recoverer(common.store, serving.coordinator, common.clock)
@@ -120,7 +121,7 @@ async def start_node(
         upkeep.healer,
         upkeep.gc,
         tiering,
-        tasks=(*tasks, upkeep.repair, serving.replica),
+        tasks=(*tasks, upkeep.repair, serving.leases, serving.replica),
         in_use=in_use,
         collectors=(rejoiner, recoverer, quorums, opened.room, in_use, *_collectors(common, serving, upkeep, tiering)),
         background=BackgroundMetrics((*tasks, *of_archive)),

@@ -15,10 +15,12 @@ from impl.doors import Clock
 from impl.node.life.opening import Doors, Opened, addresses
 from impl.node.limits import Memory, Timing
 from impl.node.node import Requests
+from impl.node.replica.grants import Grants
 from impl.node.replica.naming import Naming
 from impl.node.replica.replica import Replica
 from impl.node.request.coordinator import Coordinator
 from impl.node.request.lister import Lister
+from impl.node.request.read_leases import ReadLeases
 from impl.node.request.reader import Reader
 from impl.node.request.rounds import Rounds
 from impl.node.request.uploads import Uploads
@@ -123,4 +125,17 @@ def build(common: Common, rounds: Rounds) -> Serving:
     )
     reader = Reader(topology, replica, coordinator, peers, tracer, clock=clock, timing=timing)
     lister = Lister(topology, store, reader, peers, tracer, timing=timing)
-    return Serving(coordinator, reader, lister, uploads, naming, replica)
+    leases = ReadLeases(partial(reader.known, with_lease=limits.read_leases), clock)
+    grants = _grants(common, leases)
+    replica.grant, naming.recalled = grants.grant, grants.recalled
+    return Serving(coordinator, reader, lister, uploads, leases, naming, replica)
+
+
+def _grants(common: Common, own: ReadLeases) -> Grants:
+    async def release(holder: str, path: str, timeout_s: float) -> None:
+        if holder == common.topology.node_id:
+            own.release(path)
+        else:
+            await common.peers.recall(holder, path, timeout_s)
+
+    return Grants(common.topology.nodes, release, common.tracer, common.clock)

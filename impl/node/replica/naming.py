@@ -19,10 +19,12 @@ consequences:
 
 The registers of an upload's parts (/p/...) refer to parts in the slot of the object, perhaps on other nodes. They are
 accepted without this check, and the garbage collector asks for them.
+
+Every step that takes a head passes through `held`, so read leases are recalled there, too (grants.py).
 """
 
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from typing import Final
 
 import structlog
@@ -40,6 +42,7 @@ from impl.errors import (
 from impl.model import NULL_VERSION, SYSTEM_START, VIRGIN, Head, PartRef, Register
 from impl.node.request.uploads import Source, Uploads
 from impl.node.topology import Locate
+from impl.protocol.read_leases import LEASED
 from impl.storage.face import Registers
 from impl.storage.parts import PartStore
 
@@ -74,21 +77,30 @@ class Naming:
         self._uploads = uploads
         self._locate = locate
         self._clock = clock
+        self.recalled: Callable[[str], AbstractAsyncContextManager[None]] = lambda path: nullcontext()
         self.source: Callable[[str, Head], Source | None] = lambda path, head: None
 
-    @asynccontextmanager
-    async def held(
+    def held(
         self, path: str, head: Head | None, looks: int = 0, *, may_be_lost: bool = False
-    ) -> AsyncIterator[None]:
-        """A context in which every part of a head is here and stays, so that the head may be accepted.
+    ) -> AbstractAsyncContextManager[None]:
+        """A context in which a head may be accepted: every part of it is here and stays, and nobody holds a lease.
 
         A missing part may be on its way, so it is looked for `looks` more times before another replica is asked. With
         `may_be_lost`, a part that exists nowhere any more is not required. Raises NotReady if a part cannot be fetched,
         DiskFull, InternalError if the disk fails.
         """
-        if head is None or not names_parts(path, head):
+        parts: AbstractAsyncContextManager[None] = nullcontext()
+        if head is not None and names_parts(path, head):
+            parts = self._with_parts(path, head, looks, may_be_lost)
+        return self._without_leases(path, parts) if path.startswith(LEASED) else parts
+
+    @asynccontextmanager
+    async def _without_leases(self, path: str, parts: AbstractAsyncContextManager[None]) -> AsyncIterator[None]:
+        async with parts, self.recalled(path):
             yield
-            return
+
+    @asynccontextmanager
+    async def _with_parts(self, path: str, head: Head, looks: int, may_be_lost: bool) -> AsyncIterator[None]:
         named = {ref.digest: ref for version in head.versions for ref in version.parts}
         slot, _ = self._locate(path)
         self._parts.hold(slot, named)

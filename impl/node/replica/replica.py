@@ -19,6 +19,7 @@ from impl.node.replica.naming import LOOKS, Naming, names_parts
 from impl.protocol import events
 from impl.protocol.acceptor import on_accept, on_prepare, on_read
 from impl.protocol.messages import Accept, Archived, Failure, Prepare, Read, Refusal, Refused, Reply, Request, State
+from impl.protocol.read_leases import LEASED
 from impl.protocol.tiering import on_confirm, on_set_aside
 from impl.protocol.tombstones import may_have_accepted
 from impl.storage.digests import digest_of
@@ -39,6 +40,7 @@ class Replica:
 
     def __init__(self, store: ReplicaState, tracer: Tracer, naming: Naming, total_slots: int) -> None:
         self.before_reporting: Callable[[], Awaitable[None]] = _at_once
+        self.grant: Callable[[str, str], bool] = lambda path, holder: False
         self._store = store
         self._naming = naming
         self._accepting: dict[asyncio.Task[None], None] = {}
@@ -56,7 +58,7 @@ class Replica:
         if isinstance(request, Read):
             self._read(request, respond)
             return
-        if isinstance(request, Accept) and names_parts(request.path, request.head):
+        if isinstance(request, Accept) and (names_parts(request.path, request.head) or request.path.startswith(LEASED)):
             if len(self._accepting) >= ACCEPTING_MAX:
                 respond(failure(Overloaded(f"{len(self._accepting)} heads wait for their parts already; slow down")))
                 return
@@ -73,7 +75,7 @@ class Replica:
             self._store.apply_then(request.path, slot, accept, partial(_answer, respond, False))
 
     async def _accept(self, request: Accept, respond: Respond) -> None:
-        """Accept a head that refers to parts, once they are here."""
+        """Accept a head once its parts are here, and its read leases have ended."""
         decide = partial(on_accept, request=request)
         try:
             async with self._naming.held(request.path, request.head, LOOKS):
@@ -169,6 +171,13 @@ class Replica:
     def _read(self, request: Read, respond: Respond) -> None:
         register = self._store.cached(request.path)
         if register is not None:
+            # a step whose caller was cancelled may still be on its way to the disk
+            if (
+                request.holder
+                and not self._store.is_changing(request.path)
+                and self.grant(request.path, request.holder)
+            ):
+                respond = partial(_with_grant, respond)
             self._report(request, respond, register)
             return
         self._store.read_then(request.path, partial(self._report, request, respond))
@@ -222,6 +231,10 @@ def failure(error: AmberioError) -> Failure:
     """The answer that reports an error to another node."""
     reasons = {DiskFull: "disk_full", Overloaded: "overloaded", NotReady: "draining", NeverWritten: "not_found"}
     return Failure(reasons.get(type(error), "io_error"), str(error))
+
+
+def _with_grant(respond: Respond, report: Reply) -> None:
+    respond(msgspec.structs.replace(report, is_granted=True))
 
 
 def _answer(respond: Respond, with_head: bool, committed: Committed | AmberioError) -> None:

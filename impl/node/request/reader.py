@@ -34,12 +34,14 @@ class Known(msgspec.Struct, frozen=True):
     """A head, the ballot at which it was chosen, and the trace event that says so ("" without tracing).
 
     `began_s` is when the read or write that found it began: no newer head had been chosen by then.
+    `is_granted`: every replica that was counted has granted a read lease.
     """
 
     head: Head | None
     accepted: Ballot
     event: str
     began_s: float
+    is_granted: bool = False
 
 
 class Reader:
@@ -76,38 +78,37 @@ class Reader:
         """The head of a path; None if it was never written, or its deletion is forgotten. Raises NoQuorum."""
         return (await self.known(path)).head
 
-    async def known(self, path: str) -> Known:
+    async def known(self, path: str, *, with_lease: bool = False) -> Known:
         """The head of a path, and how it is known; raises NoQuorum if too few replicas answer."""
-        known = await self._known(path, self._clock.monotonic_s())
-        return known if known.head is None else msgspec.structs.replace(known, head=present(known.head))
-
-    async def chosen_again(self, path: str) -> Known:
-        """Like `known`, but by a full round, which also replaces what only a minority holds."""
-        began_s = self._clock.monotonic_s()
-        again = await self._coordinator.run(path, READ)
-        return Known(present(again.result.head), again.ballot, again.event, began_s)
-
-    async def _known(self, path: str, began_s: float) -> Known:
+        began_s, holder = self._clock.monotonic_s(), self._node_id if with_lease else ""
         _, group = self._locate(path)
         read = next(self._reads)
-        tally = await self._ask(path, group, read)
+        tally = await self._ask(path, group, read, holder)
         for wait_s in AGAIN_S:
             if tally.decided is not None or tally.reports < group.read_quorum:
                 break
             await self._clock.sleep(wait_s)
             read = next(self._reads)
-            tally = await self._ask(path, group, read)
+            tally = await self._ask(path, group, read, holder)
         if tally.decided is None:
-            chosen = await self._coordinator.run(path, READ)
-            return Known(chosen.result.head, chosen.ballot, chosen.event, began_s)
+            return await self._full_round(path, began_s)
         accepted, agreeing = tally.decided
         event = self._trace(path, group, read, accepted, agreeing) if self._tracer.enabled else ""
-        own = agreeing.get(self._node_id)
-        if own is not None:
-            return Known(own.head, accepted, event, began_s)
-        return await self._whole(path, accepted, agreeing, event, began_s)
+        whole = agreeing.get(self._node_id) or await self._whole(path, accepted, agreeing)
+        if whole is None:
+            return await self._full_round(path, began_s)
+        is_granted = bool(holder) and all(state.is_granted for state in agreeing.values())
+        return Known(present(whole.head), accepted, event, began_s, is_granted)
 
-    async def _ask(self, path: str, group: ReplicaSet, read: str) -> ReadTally:
+    async def chosen_again(self, path: str) -> Known:
+        """Like `known`, but by a full round, which also replaces what only a minority holds."""
+        return await self._full_round(path, self._clock.monotonic_s())
+
+    async def _full_round(self, path: str, began_s: float) -> Known:
+        chosen = await self._coordinator.run(path, READ)
+        return Known(present(chosen.result.head), chosen.ballot, chosen.event, began_s)
+
+    async def _ask(self, path: str, group: ReplicaSet, read: str, holder: str) -> ReadTally:
         """Ask all replicas once, and wait until they have decided, or cannot in time.
 
         If a node lost its disk meanwhile, its vote may be among those counted, and gone: the tally is empty then.
@@ -127,9 +128,9 @@ class Reader:
 
         others = tuple(node for node in group.nodes if node != self._node_id)
         if others:
-            self._peers.start(others, Read(path, read), self._timing.step_s, count)
+            self._peers.start(others, Read(path, read, holder=holder), self._timing.step_s, count)
         if len(others) < len(group.nodes):
-            self._replica.handle(Read(path, read, body=True), partial(count, self._node_id))
+            self._replica.handle(Read(path, read, body=True, holder=holder), partial(count, self._node_id))
         await deciding.decided(self._timing.request_s)
         return tally if epoch == self._reply_epoch else ReadTally(group)
 
@@ -158,17 +159,15 @@ class Reader:
             )
         )
 
-    async def _whole(
-        self, path: str, accepted: Ballot, agreeing: dict[str, State], event: str, began_s: float
-    ) -> Known:
-        """The head with its inline body, from a replica that has it; this node's own is not among those that agree."""
-        head = next(iter(agreeing.values())).head
+    async def _whole(self, path: str, accepted: Ballot, agreeing: dict[str, State]) -> State | None:
+        """A report with the inline body, from another replica; None if all have moved on, or do not answer."""
+        state = next(iter(agreeing.values()))
+        head = state.head
         if head is None or head.deleted or head.parts or head.is_imported or head.size_bytes == 0:
-            return Known(head, accepted, event, began_s)
+            return state
         for node in agreeing:
             request = Read(path, next(self._reads), body=True)
             reply = await self._peers.ask(node, request, self._timing.step_s)
             if isinstance(reply, State) and reply.accepted == accepted:
-                return Known(reply.head, accepted, event, began_s)
-        chosen = await self._coordinator.run(path, READ)
-        return Known(chosen.result.head, chosen.ballot, chosen.event, began_s)
+                return reply
+        return None

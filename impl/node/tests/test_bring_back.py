@@ -105,7 +105,7 @@ class Tiering:
 
 def node(register: Register, bodies: Bodies, lags: bool = False) -> Node:
     """A node as in start.py, with only those parts that its writes need."""
-    of_writes: list[Any] = [register, register, None, bodies]
+    of_writes: list[Any] = [register, register, None, bodies, None]
     tiering, status = cast(Any, Tiering(register, lags)), cast(Any, None)
     return Node(seen_by("n1", GROUP), Requests(*of_writes), tiering, status, NoTrace(), clock=Clock(), random=Chance())
 

@@ -49,6 +49,8 @@ SMALL: Final[Mapping[str, Mapping[str, tuple[int, ...]]]] = {
         "BEHIND_BYTES_MAX": (4 * PIECE_BYTES,),
     },
     "impl.node.replica.deletions": {"PAGE": _PAGE, "WAITING_MAX": _AT_ONCE},
+    "impl.node.replica.grants": {"GRANTED_PATHS_MAX": _AT_ONCE},
+    "impl.node.request.read_leases": {"HELD_MAX": _AT_ONCE},
     "impl.node.replica.replica": {"ACCEPTING_MAX": (4,)},
     "impl.node.request.cutting": {"CUT_BYTES_MIN": _PIECE},
     "impl.node.request.lent_part": {"PIECE_BYTES": _PIECE},

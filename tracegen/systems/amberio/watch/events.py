@@ -218,6 +218,15 @@ class Read(Event, tag=True, gc=False, kw_only=True):
     generation: int
 
 
+class Grant(Event, tag=True, gc=False, kw_only=True):
+    holder: str
+
+
+class Recall(Event, tag=True, gc=False, kw_only=True):
+    released: tuple[str, ...]
+    waited_ms: int
+
+
 class Look(Event, tag=True, gc=False, kw_only=True):
     accepted: Ballot
     generation: int
@@ -296,6 +305,8 @@ AnyRegisterLine = (
     | Acknowledge
     | Report
     | Read
+    | Grant
+    | Recall
 )
 AnyLine = (
     Start

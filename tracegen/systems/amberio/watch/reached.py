@@ -100,6 +100,8 @@ _CLASSES: Final[dict[type, Callable[[Any], Reached]]] = {
         _age(event.generation),
         "all" if len(event.counted) == len(event.replicas) else "some",
     ),
+    events.Grant: lambda event: (OWN if event.holder == event.node else OTHER,),
+    events.Recall: lambda event: (_age(len(event.released)),),
     events.Look: lambda event: (
         _boolean(event.deleted),
         _boolean(event.found_present),

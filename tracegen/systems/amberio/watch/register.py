@@ -14,6 +14,7 @@ from typing import Any, Final
 from tracegen.systems.amberio.watch import events
 from tracegen.systems.amberio.watch.causes import Begins, Causes
 from tracegen.systems.amberio.watch.events import Files
+from tracegen.systems.amberio.watch.grants import Grants
 from tracegen.systems.amberio.watch.heads import EVENT_FIELDS, NO_HEAD, Head, apply, makes, names, outcome_of, vacant
 from tracegen.systems.amberio.watch.lost import Lost
 from tracegen.systems.amberio.watch.tiering import Tiering
@@ -58,12 +59,18 @@ def _nodes(files: Files) -> tuple[str, ...]:
 def _first_violation(path: str, behaviour: Sequence[Any], files: Files, nodes: Sequence[str]) -> Violation | None:
     register = Register(*_parameters(behaviour, nodes), nodes)
     tiering = Tiering(register)
-    replay = register.actions() | tiering.actions() | Lost(register, tiering).actions()
+    grants = Grants()
+    replay = register.actions() | tiering.actions() | grants.actions() | Lost(register, tiering).actions()
     causes = Causes(path, files)
     begins = Begins()
     for position, event in enumerate(behaviour, start=1):
         kind = type(event)
-        broken = causes.broken(event, kind) or begins.broken(event, kind) or replay[kind](event)
+        broken = (
+            causes.broken(event, kind)
+            or begins.broken(event, kind)
+            or grants.broken(event, kind)
+            or replay[kind](event)
+        )
         if broken:
             return Violation(path, event.id, kind.__name__, broken, position)
     return None

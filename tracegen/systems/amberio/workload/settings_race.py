@@ -1,0 +1,68 @@
+"""One client keeps changing a bucket's tag during the load and the faults, while others read it at every node.
+
+Nodes serve buckets from read leases, which leave no event for each read. So only clients can tell that none is stale.
+"""
+
+import asyncio
+import itertools
+import random
+import re
+from contextlib import closing
+from typing import Final
+
+from tracegen.backend.face import Answer
+from tracegen.errors import Lost, NotSent
+from tracegen.systems.amberio.workload.client import Shared
+from tracegen.systems.amberio.workload.settings_model import ACKNOWLEDGED, DOCUMENTS
+
+READS_A_CHANGE: Final = 8
+_VALUE: Final = re.compile(rb"<Value>(\d+)</Value>")
+
+
+class SettingsRace:
+    """The tag counts upwards, a step about every `settings_every_s`."""
+
+    def __init__(self, shared: Shared) -> None:
+        self._shared = shared
+        self._target = f"/{shared.prefix.partition('/')[0]}?tagging"
+        self._chance = random.Random(f"{shared.seed}/settings")
+        self._acknowledged: set[int] = set()
+        self._newest = 0
+        self._stale: dict[str, str] = {}
+
+    async def run(self, duration_s: float) -> list[str]:
+        """One line for each node that served a tag older than one that was acknowledged or read before."""
+        end_s = asyncio.get_running_loop().time() + duration_s
+        await asyncio.gather(self._write(end_s), *(self._read(node, end_s) for node in self._shared.cluster.nodes))
+        return list(self._stale.values())
+
+    async def _write(self, end_s: float) -> None:
+        numbers = itertools.count(1)
+        while await self._goes_on(self._shared.workload.settings_every_s, end_s):
+            number, node = next(numbers), self._chance.choice(self._shared.cluster.nodes)
+            answer = await self._ask(node, "PUT", DOCUMENTS["tagging"].format(number).encode())
+            if answer is not None and answer.status in ACKNOWLEDGED:
+                self._acknowledged.add(number)
+                self._newest = number
+
+    async def _read(self, node: str, end_s: float) -> None:
+        while await self._goes_on(self._shared.workload.settings_every_s / READS_A_CHANGE, end_s):
+            newest = self._newest
+            answer = await self._ask(node, "GET", None)
+            if answer is None or (found := _VALUE.search(answer.body)) is None:
+                continue
+            number = int(found[1])
+            if number < newest and number in self._acknowledged:  # any other change may take effect late
+                self._stale.setdefault(node, f"{node} served the bucket's tag {number} after {newest} had replaced it")
+            self._newest = max(self._newest, number)
+
+    async def _goes_on(self, mean_pause_s: float, end_s: float) -> bool:
+        await asyncio.sleep(self._chance.uniform(0, 2 * mean_pause_s))
+        return asyncio.get_running_loop().time() < end_s
+
+    async def _ask(self, node: str, method: str, body: bytes | None) -> Answer | None:
+        with closing(self._shared.cluster.connection(node)) as connection:
+            try:
+                return await connection.request(method, self._target, (), body, self._shared.workload.deadline_s)
+            except (Lost, NotSent):
+                return None
