@@ -98,7 +98,8 @@ def _sources(roots: Sequence[str]) -> Iterator[Path]:
     for root in roots:
         folder = CHECKOUT / root
         if folder.is_dir():
-            yield from (file for file in sorted(folder.rglob("*.py")) if "tests" not in file.parts)
+            files = (file for file in sorted(folder.rglob("*")) if file.is_file())
+            yield from (file for file in files if not {"tests", "__pycache__"} & set(file.parts))
 
 
 # -- base images
