@@ -1,11 +1,12 @@
-# Three nodes, an S3 behind them, and Prometheus, on one machine: to look at, not to keep data in.
+# Three nodes, an S3 behind them, Prometheus and Grafana, on one machine: to look at, not to keep data in.
 #
 #   make image && docker compose up
 #   curl -X PUT --data-binary @README.md http://127.0.0.1:8081/_/api/v1/blobs/docs/readme
 #   curl http://127.0.0.1:8083/_/api/v1/blobs/docs/readme        # another node
 #   curl http://127.0.0.1:8082/_/api/v1/archive                  # what waits for the archive
 #
-# Prometheus is at http://127.0.0.1:9090. The images of moto and Prometheus are pulled; the node's is built here.
+# Grafana is at http://127.0.0.1:3000, and Prometheus with its alerts at http://127.0.0.1:9090. The node's image is
+# built here, the others are pulled. For a single node, see ci/compose/one-node.yaml.
 
 x-node: &node
   image: amberio
@@ -57,8 +58,17 @@ services:
 
   prometheus:
     image: prom/prometheus:v3.1.0
-    volumes: ["./ci/compose/prometheus.yaml:/etc/prometheus/prometheus.yml:ro"]
+    volumes: ["./ci/compose/prometheus.yaml:/etc/prometheus/prometheus.yml:ro", "./ci/monitoring:/etc/monitoring:ro"]
     ports: ["127.0.0.1:9090:9090"]
+    networks: [cluster]
+  grafana:
+    image: grafana/grafana:11.4.0
+    environment:
+      GF_AUTH_ANONYMOUS_ENABLED: "true"
+      GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/monitoring/dashboards/cluster.json
+    volumes: ["./ci/compose/grafana:/etc/grafana/provisioning:ro", "./ci/monitoring:/etc/monitoring:ro"]
+    ports: ["127.0.0.1:3000:3000"]
+    depends_on: [prometheus]
     networks: [cluster]
 
 networks:

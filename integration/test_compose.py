@@ -1,5 +1,6 @@
 """compose.yaml and the recipes for CI agree with the server, the harness and make."""
 
+import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -8,6 +9,7 @@ import yaml
 from typer.testing import CliRunner
 
 from impl.config.file import read_tree, settings_of
+from integration.packages import from_conda_forge
 from tracegen.cli import app
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -32,6 +34,19 @@ def test_the_nodes_of_the_composition_can_start_with_the_file_that_they_are_give
         assert str(settings.node(name).advertise_addr) == f"{name}:8080"
         assert f"./{CLUSTER.relative_to(ROOT)}:/etc/amberio/config.yaml:ro" in service["volumes"]
         assert f"{name}:/disk" in service["volumes"]
+
+
+@pytest.mark.clients
+@pytest.mark.parametrize("file", ["compose.yaml", "ci/compose/one-node.yaml"])
+def test_compose_accepts_a_topology_and_the_files_that_it_mounts_are_right(file: str) -> None:
+    subprocess.run([from_conda_forge("docker-compose"), "--file", ROOT / file, "config", "-q"], timeout=60, check=True)
+    for name, service in written(ROOT / file)["services"].items():
+        pairs = (each.split(":")[:2] for each in service.get("volumes", ()) if each.startswith("."))
+        mounts = {target: (ROOT / file).parent / source for source, target in pairs}
+        assert all(source.exists() for source in mounts.values())
+        assert all(port.startswith("127.0.0.1:") for port in service.get("ports", ())), "nothing asks for a key"
+        if config := mounts.get("/etc/amberio/config.yaml"):
+            assert settings_of(read_tree(config), service["environment"], config.name, config).node(name)
 
 
 def test_prometheus_asks_every_node() -> None:

@@ -7,6 +7,8 @@ initial_cluster:
   replication: {factor: 3, min_write_replicas: 2}
 auth: {cluster_secret: "${AMBERIO_SECRET}"}
 native: {anonymous: true}  # anyone who reaches a node may read and write everything: the ports are those of this machine only
+s3: {anonymous: true}
+grpc: {enabled: true}
 monitoring: {anonymous: [healthz, metrics]}
 archive:
   archive_type: s3

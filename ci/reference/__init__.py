@@ -5,12 +5,13 @@
 
 import json
 from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from checker import manifest
 from checker.results import results_page
-from ci.reference import configuration, errors, metrics, s3, trace
+from ci.reference import configuration, dashboards, errors, grafana, metrics, s3, trace
 
 ROOT: Final = Path(__file__).resolve().parents[2]
 GENERATED: Final[dict[str, Callable[[], str]]] = {
@@ -23,6 +24,10 @@ GENERATED: Final[dict[str, Callable[[], str]]] = {
     "spec/trace.schema.json": trace.schema,
     "spec/README.md": lambda: trace.with_events((ROOT / "spec/README.md").read_text(encoding="utf-8")),
     "spec/RESULTS.md": lambda: results_page(ROOT / "spec"),
+    **{
+        f"ci/monitoring/dashboards/{name}.json": partial(grafana.document, name, dashboard)
+        for name, dashboard in dashboards.DASHBOARDS.items()
+    },
 }
 
 

@@ -31,6 +31,7 @@ def soak_command(
     backend: Annotated[str, typer.Option(help="Where nodes run: process, docker or sim.")] = "process",
     runs: Annotated[Path, typer.Option("--runs", help="Where failing runs are kept.")] = RUNS,
     mutant: Broken = None,
+    metrics: Annotated[str, typer.Option(metavar="HOST:PORT", help="Serve metrics for Prometheus here.")] = "",
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per run and nothing else.")] = False,
 ) -> None:
     """Run random scenarios until the time is over, and keep every run that fails.
@@ -47,6 +48,8 @@ def soak_command(
         try:
             check_backend(backend)
             soaking = soak(backend, seed, minutes * 60, runs, mutant or [], progress.notify)
+            if metrics:
+                soaking = _counted(soaking, metrics)
             asyncio.run(_follow(soaking, time.monotonic() + minutes * 60, done, as_json, progress))
         except HarnessError as error:
             raise _mistake(error) from None
@@ -104,6 +107,16 @@ def rejudge_command(
     changed = [one for one in judged if not one.is_same or (not one.was and one.now != "accepted")]
     echo(f"{len(judged)} runs, {len(changed)} with another verdict")
     raise typer.Exit(REFUSED if changed else ACCEPTED)
+
+
+async def _counted(soaking: AsyncIterator[Soaked], address: str) -> AsyncIterator[Soaked]:
+    from tracegen.soak.metrics import SoakMetrics  # late: no other command needs Prometheus's library
+
+    metrics = SoakMetrics()
+    with metrics.served(address):
+        async for one in soaking:
+            metrics.count(one)
+            yield one
 
 
 async def _follow(

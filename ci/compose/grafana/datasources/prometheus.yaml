@@ -1,0 +1,4 @@
+# The Prometheus of compose.yaml, for its Grafana.
+apiVersion: 1
+datasources:
+  - {name: Prometheus, type: prometheus, access: proxy, url: "http://prometheus:9090", isDefault: true}

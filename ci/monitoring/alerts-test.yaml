@@ -1,0 +1,147 @@
+# promtool test rules alerts-test.yaml
+# Each case has a sample a minute: an hour in which no alert may fire, then an hour with one fault.
+rule_files: [alerts.yaml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="amberio"}', values: 1x59 0x60}
+    promql_expr_test:
+      - &quiet {expr: &firing 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 59m, exp_samples: []}
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioNodeDown"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'amberio_slots_without_quorum', values: 0x59 5x60}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioNoQuorum"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'amberio_check_failing{check="serving"}', values: 0x59 1x60}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioNodeNotServing"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'process_start_time_seconds{job="amberio"}', values: 1x39 2x19 3+1x60}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioNodeRestarting"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'amberio_http_request_seconds_count{operation="s3_put_object",status="200"}', values: 0+100x120}
+      - {series: 'amberio_http_request_seconds_count{operation="s3_put_object",status="503"}', values: 0+1x59 60+10x60}
+      - {series: 'amberio_http_request_seconds_count{operation="healthz",status="503"}', values: 0+100x120}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioServerErrors"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'amberio_loop_delay_seconds_sum', values: 0+1x59 60+20x60}
+      - {series: 'amberio_loop_delay_seconds_count', values: 0+100x120}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioEventLoopSlow"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'process_open_fds{job="amberio"}', values: 800x59 950x60}
+      - {series: 'process_max_fds{job="amberio"}', values: 1000x120}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioFewFilesLeft"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'amberio_clock_behind_seconds', values: 2x59 -60x60}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioClockSkew"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'amberio_background_errors_total{task="a"}', values: 0x59 0+60x60}
+      - {series: 'amberio_background_looks_total{task="a"}', values: 5x120}
+      - {series: 'amberio_background_errors_total{task="b"}', values: 0+1x120}
+      - {series: 'amberio_background_looks_total{task="b"}', values: 0+1x120}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioBackgroundTaskFailing"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'amberio_disk_up', values: 1x59 0x60}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioDiskFailed"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'amberio_disk_full', values: 0x59 1x60}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioDiskFull"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'amberio_disk_free_bytes', values: 190x59 190-2x60}
+      - {series: 'amberio_disk_size_bytes', values: 1000x120}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioDiskFilling"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'amberio_commit_seconds_sum', values: 0+1x59 60+20x60}
+      - {series: 'amberio_commit_seconds_count', values: 0+100x120}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioDiskSlow"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'amberio_parts_rotten_total', values: 3x120}
+      - {series: 'amberio_rotten_rows_total', values: 0x99 1x20}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioCorruptionFound"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'amberio_registers_lost', values: 0x49 1x9 1x60}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioDataNotRecovered"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'amberio_archive_up', values: 1x59 0x60}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioArchiveDown"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'amberio_unshipped_oldest_seconds', values: 200x59 400x60}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioArchiveLagging"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'amberio_set_aside', values: 0x59 2x60}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioArchiveRefusesObjects"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'tracegen_runs_total{result="failed"}', values: 0x59 1x60}
+      - {series: 'tracegen_runs_total{result="accepted"}', values: 0+1x120}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioSoakFailed"}', value: 1}]}

@@ -1,0 +1,121 @@
+"""The Grafana dashboards in ci/monitoring/dashboards, a row for each panel.
+
+`integration/test_monitoring.py` runs each query on a Prometheus that has scraped a cluster.
+"""
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final
+
+from ci.reference.grafana import PER_NODE, Dashboard, Panel, quantile, rate, series, value
+from impl import metrics as m
+
+_P50, _P99 = partial(quantile, 0.5), partial(quantile, 0.99)
+_S3: Final = 'operation=~"s3_.*"'
+_SERVED: Final = _S3 + ',status!~"5.."'
+_MULTIPART: Final = 'operation=~"s3_.*(multipart_upload|upload_part.*)"'
+_PER_DISK: Final = "instance,disk"
+
+
+def _stat(title: str, unit: str, query: str) -> Panel:
+    return Panel(title, unit, {title: query}, "stat")
+
+
+def _by(labels: str, query: Callable[[Any, str, str], str], family: m.Family, where: str = "") -> dict[str, str]:
+    """A line for each combination of these labels."""
+    return {" ".join("{{" + label + "}}" for label in labels.split(",")): query(family, labels, where)}
+
+
+def _rates(**families: m.Counter | m.Histogram) -> dict[str, str]:
+    """A line for each family."""
+    return {legend.replace("_", " "): rate(family) for legend, family in families.items()}
+
+
+_CLUSTER: Final = (
+    _stat("Nodes up", "none", f"sum({series('up')})"),
+    _stat("Slots without a quorum", "none", f"max({series(m.SLOTS_WITHOUT_QUORUM.name)})"),
+    _stat("Failing checks", "none", value(m.CHECK_FAILING)),
+    _stat("Since the last start", "s", f"time() - max({series(m.START_TIME_SECONDS.name)})"),
+    Panel("Requests", "reqps", _by(PER_NODE, rate, m.HTTP_REQUEST_SECONDS)),
+    Panel("Nodes with a failing check", "none", _by("check", value, m.CHECK_FAILING)),
+    Panel("Quorum rounds", "ops", _by("phase", rate, m.QUORUM_ROUNDS)),
+    Panel("Contention", "ops", _rates(lost_attempts=m.QUORUM_LOST, waits_for_a_path=m.PATH_WAITS)),
+    Panel("Healing", "ops", _rates(healed=m.HEALING_HEALED, failed=m.HEALING_ERRORS, rebuilt=m.REJOIN_PATHS)),
+    Panel("Sent to other nodes", "Bps", _by(PER_NODE, rate, m.LINK_SENT_BYTES)),
+    Panel("CPU, of one core", "percentunit", _by(PER_NODE, rate, m.CPU_SECONDS)),
+    Panel("Memory", "bytes", _by(PER_NODE, value, m.RESIDENT_BYTES)),
+    Panel("Event loop delay, p99", "s", _by(PER_NODE, _P99, m.LOOP_DELAY_SECONDS)),
+    Panel("Open files", "none", _by(PER_NODE, value, m.OPEN_FDS)),
+    Panel("Clock behind the others", "s", _by(PER_NODE, value, m.CLOCK_BEHIND)),
+    Panel("Errors of background tasks", "ops", _by(PER_NODE, rate, m.BACKGROUND_ERRORS)),
+)
+_S3_RATE: Final = rate(m.HTTP_REQUEST_SECONDS, where=_S3)
+_REQUESTS: Final = (
+    _stat("Requests", "reqps", _S3_RATE),
+    _stat("Without a server error", "percentunit", f"{rate(m.HTTP_REQUEST_SECONDS, where=_SERVED)} / {_S3_RATE}"),
+    _stat("Latency, p99", "s", _P99(m.HTTP_REQUEST_SECONDS, where=_S3)),
+    _stat("Connections", "none", value(m.HTTP_CONNECTIONS)),
+    Panel("Requests by operation", "reqps", _by("operation", rate, m.HTTP_REQUEST_SECONDS, _S3)),
+    Panel("Requests by status", "reqps", _by("status", rate, m.HTTP_REQUEST_SECONDS, _S3)),
+    Panel("Errors by code", "reqps", _by("code", rate, m.S3_ERRORS)),
+    Panel("Latency, median", "s", _by("operation", _P50, m.HTTP_REQUEST_SECONDS, _S3)),
+    Panel("Latency, p99", "s", _by("operation", _P99, m.HTTP_REQUEST_SECONDS, _S3)),
+    Panel("Traffic", "Bps", {"in": rate(m.HTTP_RECEIVED_BYTES, where=_S3), "out": rate(m.HTTP_SENT_BYTES, where=_S3)}),
+    Panel("In progress", "none", {"HTTP": value(m.HTTP_IN_FLIGHT), "gRPC": value(m.GRPC_IN_FLIGHT)}),
+    Panel("Limited resources in use", "short", _by("resource", value, m.IN_USE)),
+    Panel("Multipart uploads", "reqps", _by("operation", rate, m.HTTP_REQUEST_SECONDS, _MULTIPART)),
+    Panel("gRPC calls", "reqps", _by("method,code", rate, m.GRPC_CALL_SECONDS)),
+    Panel("gRPC latency, p99", "s", _by("method", _P99, m.GRPC_CALL_SECONDS, 'method=~".*(Object|Bucket).*"')),
+    Panel("gRPC connections", "none", _by(PER_NODE, value, m.GRPC_CONNECTIONS)),
+)
+_USED: Final = f"1 - {series(m.DISK_FREE_BYTES.name)} / {series(m.DISK_SIZE_BYTES.name)}"
+_DISKS: Final = (
+    _stat("Fullest disk", "percentunit", f"max({_USED})"),
+    _stat("Full disks", "none", value(m.DISK_FULL)),
+    _stat("Registers to recover", "none", value(m.REGISTERS_LOST)),
+    _stat("Slots to rebuild", "none", value(m.REJOIN_SLOTS_BEHIND)),
+    Panel("Free space", "bytes", _by(_PER_DISK, value, m.DISK_FREE_BYTES)),
+    Panel("Nodes with a failed or full disk", "none", _by(PER_NODE, value, m.CHECK_FAILING, 'check="disks"')),
+    Panel("Commit with fsync, p99", "s", _by(PER_NODE, _P99, m.COMMIT_SECONDS)),
+    Panel("Group commit", "ops", _rates(steps=m.STEPS, commits=m.COMMIT_SECONDS)),
+    Panel("Steps that wait for a disk", "none", _by(PER_NODE, value, m.STEPS_QUEUED)),
+    Panel("Cache", "bytes", _by(PER_NODE, value, m.CACHE_BYTES)),
+    Panel("Parts", "Bps", _rates(written=m.PARTS_STORED_BYTES, freed=m.PARTS_COLLECTED_BYTES, scrubbed=m.SCRUB_BYTES)),
+    Panel("Corruption", "ops", _rates(parts=m.PARTS_ROTTEN, rows=m.ROTTEN_ROWS, parts_repaired=m.SCRUB_REPAIRED)),
+    Panel("Tombstones", "short", _by(PER_NODE, value, m.TOMBSTONES_WATCHED)),
+)
+_ARCHIVE: Final = (
+    _stat("Nodes that reach it", "none", value(m.ARCHIVE_UP)),
+    _stat("Lag", "s", f"max({series(m.UNSHIPPED_OLDEST_SECONDS.name)})"),
+    _stat("Largest backlog", "bytes", f"max({series(m.UNSHIPPED_BYTES.name)})"),
+    _stat("Most objects set aside", "none", f"max({series(m.SET_ASIDE.name)})"),
+    Panel("Lag", "s", _by(PER_NODE, value, m.UNSHIPPED_OLDEST_SECONDS)),
+    Panel("Backlog", "bytes", _by(PER_NODE, value, m.UNSHIPPED_BYTES)),
+    Panel("Shipments", "ops", _rates(shipped=m.SHIPPED, settled=m.SETTLED, failed=m.SHIPPING_FAILURES)),
+    Panel("Requests", "reqps", _by("operation,outcome", rate, m.ARCHIVE_REQUESTS)),
+    Panel("Latency, p99", "s", _by("operation", _P99, m.ARCHIVE_SECONDS)),
+    Panel("Traffic", "Bps", _rates(sent=m.ARCHIVE_SENT_BYTES, received=m.ARCHIVE_RECEIVED_BYTES)),
+    Panel("Eviction", "Bps", _rates(evicted=m.EVICTED_BYTES, fetched_again=m.FETCHED_BYTES)),
+    Panel("Circuit breakers", "none", _by("state", value, m.ARCHIVE_CIRCUIT)),
+    Panel("Open requests", "none", {"sent": value(m.ARCHIVE_IN_FLIGHT), "waiting": value(m.ARCHIVE_WAITING)}),
+)
+_RUNS: Final = "tracegen_runs_total"
+_RUN_TIMES: Final = f"sum by (le) (rate({series('tracegen_run_seconds_bucket')}[30m]))"
+_SCENARIOS: Final = series("tracegen_scenario_runs_total")
+_HARNESS: Final = (
+    _stat("Accepted runs", "none", "sum(" + series(_RUNS, 'result="accepted"') + ")"),
+    _stat("Failed runs", "none", "sum(" + series(_RUNS, 'result="failed"') + ")"),
+    _stat("Scenarios tried", "none", f"count(sum by (scenario) ({_SCENARIOS}))"),
+    _stat("Since the last run", "s", f"time() - max({series('tracegen_last_run_time_seconds')})"),
+    Panel("Runs in the last hour", "none", {"{{result}}": f"sum by (result) (increase({series(_RUNS)}[1h]))"}),
+    Panel("Time to make and judge a run", "s", {"median": f"histogram_quantile(0.5, {_RUN_TIMES})"}),
+    Panel("Runs by scenario", "none", {"{{scenario}}: {{result}}": f"sum by (scenario,result) ({_SCENARIOS})"}),
+)
+
+DASHBOARDS: Final = {
+    "cluster": Dashboard("cluster", m.CHECK_FAILING.name, _CLUSTER),
+    "s3": Dashboard("S3 and gRPC", m.CHECK_FAILING.name, _REQUESTS),
+    "disks": Dashboard("disks", m.CHECK_FAILING.name, _DISKS),
+    "archive": Dashboard("archive", m.ARCHIVE_UP.name, _ARCHIVE),
+    "harness": Dashboard("harness", _RUNS, _HARNESS),
+}

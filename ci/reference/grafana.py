@@ -1,0 +1,114 @@
+"""Writes PromQL for a metric family, and a list of panels in Grafana's JSON model. `dashboards.py` has the content."""
+
+import json
+from collections.abc import Mapping, Sequence
+from typing import Final, NamedTuple
+
+from impl.metrics import Counter, Family, Histogram
+
+COLUMNS: Final = 24
+PER_NODE: Final = "instance"
+_SOURCE: Final = {"type": "prometheus", "uid": "${datasource}"}
+
+
+class Panel(NamedTuple):
+    """`queries` maps each legend to its PromQL, and `unit` is one of Grafana's. A `stat` shows only the last value."""
+
+    title: str
+    unit: str
+    queries: Mapping[str, str]
+    type: str = "timeseries"
+
+
+class Dashboard(NamedTuple):
+    """`probe` is a metric whose jobs and instances a viewer can choose from."""
+
+    title: str
+    probe: str
+    panels: Sequence[Panel]
+
+
+def series(name: str, where: str = "") -> str:
+    """The series of the chosen job and instances."""
+    return name + '{job="$job",instance=~"$instance"' + (f",{where}" if where else "") + "}"
+
+
+def value(family: Family, by: str = "", where: str = "") -> str:
+    """The present value of a gauge, summed over all labels but `by`."""
+    return f"sum by ({by}) ({series(family.name, where)})"
+
+
+def rate(family: Counter | Histogram, by: str = "", where: str = "") -> str:
+    """How much a counter grows in a second, or how many durations a histogram gets."""
+    return _rate(family.name + ("_total" if isinstance(family, Counter) else "_count"), by, where)
+
+
+def quantile(share: float, family: Histogram, by: str = "", where: str = "") -> str:
+    """The duration that this share stays below."""
+    return f"histogram_quantile({share}, {_rate(f'{family.name}_bucket', f'le,{by}'.rstrip(','), where)})"
+
+
+def _rate(name: str, by: str, where: str) -> str:
+    return f"sum by ({by}) (rate({series(name, where)}[$__rate_interval]))"
+
+
+def document(uid: str, dashboard: Dashboard) -> str:
+    """The JSON file, with one line for each panel."""
+    variables = [
+        {"name": "datasource", "label": "Data source", "type": "datasource", "query": "prometheus"},
+        _variable("job", dashboard.probe),
+        _variable("instance", 'up{job="$job"}')
+        | {"multi": True, "includeAll": True, "allValue": ".*", "current": {"text": "All", "value": "$__all"}},
+    ]
+    head = {
+        "uid": f"amberio-{uid}",
+        "title": f"Amberio: {dashboard.title}",
+        "description": "Written by `make reference`.",
+        "tags": ["amberio"],
+        "schemaVersion": 39,
+        "refresh": "30s",
+        "graphTooltip": 1,
+        "time": {"from": "now-1h", "to": "now"},
+        "links": [{"type": "dashboards", "tags": ["amberio"], "keepTime": True}],
+        "templating": {"list": variables},
+    }
+    places = zip(dashboard.panels, _places(dashboard.panels), strict=True)
+    panels = ",\n  ".join(json.dumps(_panel(number, *placed)) for number, placed in enumerate(places, start=1))
+    fields = "".join(f' "{name}": {json.dumps(field)},\n' for name, field in head.items())
+    return f'{{\n{fields} "panels": [\n  {panels}\n ]\n}}\n'
+
+
+def _variable(label: str, of: str) -> dict[str, object]:
+    query = f"label_values({of}, {label})"
+    return {"name": label, "type": "query", "datasource": _SOURCE, "query": query, "refresh": 2, "sort": 1}
+
+
+def _places(panels: Sequence[Panel]) -> list[dict[str, int]]:
+    """Rows of four stats, or of three graphs."""
+    places: list[dict[str, int]] = []
+    x = y = 0
+    for panel in panels:
+        width, height = (6, 4) if panel.type == "stat" else (8, 8)
+        if places and (x + width > COLUMNS or height != places[-1]["h"]):
+            x, y = 0, y + places[-1]["h"]
+        places.append({"x": x, "y": y, "w": width, "h": height})
+        x += width
+    return places
+
+
+def _panel(number: int, panel: Panel, place: dict[str, int]) -> dict[str, object]:
+    is_stat = panel.type == "stat"
+    targets = [
+        {"refId": chr(ord("A") + at), "expr": query, "legendFormat": legend, "instant": is_stat, "range": not is_stat}
+        for at, (legend, query) in enumerate(panel.queries.items())
+    ]
+    color = {"mode": "fixed", "fixedColor": "text"} if is_stat else {"mode": "palette-classic"}
+    return {
+        "id": number,
+        "title": panel.title,
+        "type": panel.type,
+        "gridPos": place,
+        "datasource": _SOURCE,
+        "fieldConfig": {"defaults": {"unit": panel.unit, "color": color}, "overrides": []},
+        "targets": targets,
+    }
