@@ -1,8 +1,11 @@
 """Nodes that serve gRPC, and a Python client whose code protoc generates from `mems3.proto`, as a user's would be."""
 
 import os
+import select
+import socket
+import threading
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -58,6 +61,21 @@ def _named(path: str) -> dict[str, object]:
 
 def channel_to(port: int) -> grpc.Channel:
     return grpc.insecure_channel(f"127.0.0.1:{port}", OPTIONS)
+
+
+@contextmanager
+def from_address(source_ip: str, port: int) -> Iterator[int]:
+    """A port that forwards one connection to `port`, from another address: grpcio's client cannot choose its own."""
+
+    def forward() -> None:
+        near, _ = listening.accept()
+        with near, socket.create_connection(("127.0.0.1", port), None, (source_ip, 0)) as far, suppress(OSError):
+            while piece := (source := select.select([near, far], [], [])[0][0]).recv(65536):
+                (far if source is near else near).sendall(piece)
+
+    with socket.create_server(("127.0.0.1", 0)) as listening:
+        threading.Thread(target=forward, daemon=True).start()
+        yield listening.getsockname()[1]
 
 
 @dataclass

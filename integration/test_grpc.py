@@ -17,7 +17,16 @@ from hypothesis import strategies as st
 from impl import metrics
 from impl.tests.moved import assert_moved, moved
 from integration.cluster import running, wait_until
-from integration.grpc_client import METHODS, PATIENCE_S, Client, GrpcNodes, credentials, status
+from integration.grpc_client import (
+    METHODS,
+    PATIENCE_S,
+    Client,
+    GrpcNodes,
+    channel_to,
+    credentials,
+    from_address,
+    status,
+)
 from integration.packages import from_conda_forge
 from integration.s3_fixtures import LARGE, bucket, s3  # noqa: F401 - fixtures
 
@@ -176,7 +185,34 @@ def test_the_permission_to_list_reveals_no_metadata(nodes: GrpcNodes, alice: Cli
     assert (listed.key, listed.content_type, dict(listed.metadata)) == ("a", "", {})
 
 
-def test_calls_beyond_the_limit_are_shed_and_cancelled_ones_free_their_place(
+def test_a_policy_sees_the_address_of_the_client_and_not_of_the_relay(nodes: GrpcNodes, s3: Any, bucket: str) -> None:
+    allow = {"Effect": "Allow", "Principal": "*", "Action": "s3:ListBucket", "Resource": f"arn:aws:s3:::{bucket}"}
+    local = {"Condition": {"IpAddress": {"aws:SourceIp": "127.0.0.1/32"}}}
+    s3.put_bucket_policy(Bucket=bucket, Policy=json.dumps({"Statement": [allow | local]}))
+    metadata = credentials("AKIABOB") | {"x-forwarded-for": "127.0.0.1"}
+    nodes.grpc("n1", metadata).call("ListObjects", bucket=bucket)
+    with from_address("127.0.0.2", nodes.ports["n1"]) as port, status("PERMISSION_DENIED"):
+        Client(channel_to(port), metadata).call("ListObjects", bucket=bucket)
+
+
+def test_a_buckets_default_retention_protects_what_grpc_writes(alice: Client, s3: Any) -> None:
+    s3.create_bucket(Bucket="locked", ObjectLockEnabledForBucket=True)
+    lock = {"ObjectLockEnabled": "Enabled", "Rule": {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 1}}}
+    s3.put_object_lock_configuration(Bucket="locked", ObjectLockConfiguration=lock)
+    put = alice.call("PutObject", "locked/a", data=b"kept")
+    with status("PERMISSION_DENIED"):
+        alice.call("DeleteObject", "locked/a", version_id=put.version_id)
+
+
+def test_what_grpc_writes_can_be_encrypted(nodes: GrpcNodes, alice: Client, bucket: str) -> None:
+    encrypting = nodes.grpc("n1", credentials("AKIAALICE") | {"x-amz-server-side-encryption": "AES256"})
+    body = b"plain text" * 10_000
+    encrypting.upload(f"{bucket}/a", [body], size=len(body)).result()
+    assert alice.call("GetObject", f"{bucket}/a").data == body
+    assert not any(b"plain text" in file.read_bytes() for file in nodes.disk("n1").glob("slots/*/parts/*"))
+
+
+def test_calls_beyond_the_limit_are_shed_fairly_and_cancelled_ones_free_their_place(
     nodes: GrpcNodes, alice: Client, bucket: str
 ) -> None:
     over = threading.Event()
@@ -188,6 +224,10 @@ def test_calls_beyond_the_limit_are_shed_and_cancelled_ones_free_their_place(
         health = health_pb2_grpc.HealthStub(alice.channel).Check(health_pb2.HealthCheckRequest())
         assert health.status == health.SERVING
         assert_moved(nodes.scrape(), metrics.GRPC_CALL_SECONDS, metrics.GRPC_IN_FLIGHT, metrics.GRPC_CONNECTIONS)
+        with from_address("127.0.0.2", nodes.ports["n1"]) as port:
+            Client(channel_to(port), credentials("AKIAALICE")).call("ListObjects", bucket=bucket)
+        wait_until(lambda: any(each.done() for each in stalled))
+        assert [each.code().name for each in stalled if each.done()] == ["RESOURCE_EXHAUSTED"]
     finally:
         for each in stalled:
             each.cancel()

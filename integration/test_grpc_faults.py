@@ -126,7 +126,7 @@ def test_policies_see_whether_a_call_came_by_tls_and_the_relay_cannot_be_skipped
     node = {"node_id": "n1", "disks": nodes.node_disks("n1")} | {key: f"127.0.0.1:{at}" for key, at in ports.items()}
     nodes.more = {"initial_cluster": {"nodes": [node]}, "tls": files}
     trust = grpc.ssl_channel_credentials(Path(files["certificate_file"]).read_bytes())
-    condition = {"Bool": {"aws:SecureTransport": "true"}, "IpAddress": {"aws:SourceIp": "127.0.0.1/32"}}
+    condition = {"Bool": {"aws:SecureTransport": "true"}}
     allow = {"Effect": "Allow", "Principal": "*", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::bucket/*"}
     with running(nodes):
         nodes.grpc().call("CreateBucket", bucket=BUCKET)

@@ -82,6 +82,7 @@ class ClusterShape:
       clients send and take bodies slowly, or hang up midway. Only in the simulator.
     - `racks`: the nodes are dealt to this many racks in turn; 0: each has its own.
     - `drill`: "failure_detector" ends a simulated run of three or more nodes with `backend/sim/detector_drill.py`.
+    - `apis`: with "mixed", the nodes also serve gRPC, and S3 clients use all three APIs. Not in the simulator.
     """
 
     nodes: int = 3
@@ -95,6 +96,7 @@ class ClusterShape:
     limits: str = "usual"
     racks: int = 0
     drill: str = "none"
+    apis: str = "one"
 
     def rack_of(self, node: str) -> str:
         """A rack has the name of its first node."""
@@ -319,6 +321,8 @@ def parse(table: Mapping[str, object], path: Path) -> Scenario:
     if workload.api == "s3" and not _BUCKET.fullmatch(scenario.bucket):
         key = "prefix" if scenario.prefix else "name"
         reader.fault(key, f"makes {scenario.bucket!r} the bucket", "use 3 to 63 lower-case letters, digits and hyphens")
+    if cluster.apis == "mixed" and (workload.api, workload.versioning) != ("s3", "off"):
+        reader.fault("cluster.apis", "is mixed", 'it needs a workload with api = "s3" and no versioning')
     if archive.holds and (wrong := _no_import(scenario)):
         reader.fault("archive.holds", f"is {archive.holds}", wrong)
     reader.finish()
@@ -356,6 +360,7 @@ def _cluster(reader: TableReader) -> ClusterShape:
         slots=reader.integer("slots", 0, 0, SLOTS_MAX),
         limits=reader.choice("limits", "usual", ("usual", "small")),
         racks=reader.integer("racks", 0, 0, NODES_MAX),
+        apis=reader.choice("apis", "one", ("one", "mixed")),
         drill=reader.choice("drill", "none", ("none", "failure_detector") if nodes >= 3 else ("none",)),
     )
     reader.finish()

@@ -9,6 +9,7 @@ BENCHMARKS = (
     "certificate",
     "server",
     "memory",
+    "grpc_and_spans",
     "simulator",
     "guided",
     "shrinking",

@@ -72,6 +72,7 @@ class HttpConnection:
     def __init__(self, host: str, port: int) -> None:
         self._host = host
         self._port = port
+        self.address = f"{host}:{port}"
         self._wire: _Wire | None = None
 
     async def request(
@@ -115,7 +116,7 @@ class HttpConnection:
         return wire
 
     def _head(self, method: str, target: str, headers: Sequence[tuple[str, str]], body: bytes | None) -> bytes:
-        lines = [f"{method} {target} HTTP/1.1\r\nhost: {self._host}:{self._port}\r\n"]
+        lines = [f"{method} {target} HTTP/1.1\r\nhost: {self.address}\r\n"]
         lines.extend(f"{name}: {value}\r\n" for name, value in headers)
         if body is not None:
             lines.append(f"content-length: {len(body)}\r\n")

@@ -83,6 +83,8 @@ def node_config(
         "healing": healing,
         "routes": dict(routes),
     }
+    if shape.apis == "mixed":
+        config["grpc"] = {"enabled": True}
     return config | dict(archive)
 
 

@@ -3,6 +3,7 @@
 from typing import Protocol
 
 from tracegen.backend.face import Cluster, Connection
+from tracegen.errors import HarnessError
 from tracegen.history import Kind
 from tracegen.scenario import Scenario
 from tracegen.systems.amberio.workload.asked import Read, Write
@@ -46,6 +47,12 @@ class Api(Protocol):
 
 def api_of(scenario: Scenario) -> Api:
     """The API that a scenario's clients use."""
+    if scenario.cluster.apis == "mixed":
+        try:
+            from tracegen.systems.amberio.workload.mixed import Mixed  # only this needs grpcio
+        except ModuleNotFoundError as error:
+            raise HarnessError(f"{scenario.name} needs {error.name}; pip install 'amberio[grpc]'") from None
+        return Mixed(scenario.bucket)
     if scenario.workload.api == "s3":
         return S3(scenario.bucket, scenario.workload.versioning)
     return Native()

@@ -44,14 +44,15 @@ class _Listing(msgspec.Struct):
 
 
 class Native:
-    """See `api.Api`."""
+    """See `api.Api`. `is_beside_s3`: S3 clients use the same keys, and media types follow their rule."""
 
     delete_kind: Kind = "delete"
     is_versioned = False
     is_id_traced = True
     lists: tuple[Kind, ...] = ("list",)
 
-    def __init__(self) -> None:
+    def __init__(self, is_beside_s3: bool = False) -> None:
+        self._is_beside_s3 = is_beside_s3
         self._sizes = Sizes()
         self._etags: dict[str | None, str] = {}  # by the SHA-256 of the body
 
@@ -69,7 +70,7 @@ class Native:
         is_put = write.kind == "put"
         method, body = ("PUT", write.body) if is_put else ("DELETE", None)
         if write.sha256 is not None:
-            headers += (("content-type", content_type(write.sha256)),)
+            headers += (("content-type", content_type("" if self._is_beside_s3 else write.sha256)),)
         answer = await connection.request(method, _target(write.path), headers, body, deadline_s)
         result = _written(answer, deleted=not is_put)
         if is_put and not result.is_replay:
@@ -87,7 +88,7 @@ class Native:
         answer = await connection.request("GET", _target(read.path), headers, None, read.deadline_s)
         found = read_result(answer, read.condition, read.span)
         if found is not None:
-            wrong = other_type(answer, found.sha256) if found.sha256 is not None else ""
+            wrong = other_type(answer, found.sha256) if found.sha256 is not None and not self._is_beside_s3 else ""
             return unexpected(answer, wrong) if wrong else found
         match answer.status:
             case 404:

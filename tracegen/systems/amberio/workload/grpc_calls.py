@@ -1,0 +1,112 @@
+"""Sends the S3 clients' puts, gets and deletes by gRPC instead, and gives the results the form of S3's answers.
+
+So one set of checks judges both APIs. The schema comes from the node, by reflection.
+"""
+
+import os
+from collections.abc import Sequence
+from email.utils import formatdate
+from typing import Any, Final
+from urllib.parse import unquote
+
+os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # the harness forks only to start programs
+
+import grpc
+from google.protobuf.descriptor_pool import DescriptorPool
+from google.protobuf.message_factory import GetMessageClass
+from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoReflectionDescriptorDatabase
+
+from tracegen.backend.face import Answer
+from tracegen.errors import HarnessError, Lost
+
+SERVICE: Final = "mems3.v1.ObjectStore"
+PIECE_BYTES: Final = 32 * 1024
+_USER: Final = "x-amz-meta-"
+_OPTIONS: Final = (("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1), ("grpc.enable_retries", 0))
+_FIELDS: Final = {
+    "amz-sdk-invocation-id": "write_id",
+    "content-type": "content_type",
+    "if-match": "if_match",
+    "if-none-match": "if_none_match",
+}
+_STATUSES: Final = {
+    "NOT_FOUND": 404,
+    "ABORTED": 409,
+    "FAILED_PRECONDITION": 412,
+    "UNKNOWN": 424,
+    "RESOURCE_EXHAUSTED": 503,
+    "UNAVAILABLE": 503,
+}
+
+
+def reflect(address: str) -> Any:
+    """The descriptor of the service. Blocks; raises HarnessError."""
+    try:
+        with grpc.insecure_channel(address, _OPTIONS) as channel:
+            return DescriptorPool(ProtoReflectionDescriptorDatabase(channel)).FindServiceByName(SERVICE)
+    except (grpc.RpcError, KeyError) as error:
+        raise HarnessError(f"{address} does not serve {SERVICE}: {error}") from None
+
+
+class GrpcConnection:
+    """See `face.Connection`; only for whole objects in their current version. Each request has its own channel."""
+
+    def __init__(self, address: str, service: Any) -> None:
+        self._address = address
+        self._service = service
+
+    async def request(
+        self, method: str, target: str, headers: Sequence[tuple[str, str]], body: bytes | None, deadline_s: float
+    ) -> Answer:
+        _, bucket, key = unquote(target).split("/", 2)
+        fields: dict[str, object] = {_FIELDS[name]: value for name, value in headers if not name.startswith(_USER)}
+        fields["object"] = {"bucket": bucket, "key": key}
+        try:
+            if method == "GET":
+                return _read(await self._call("GetObjectStream", [fields], deadline_s))
+            if method == "DELETE":
+                (deleted,) = await self._call("DeleteObject", [fields], deadline_s)
+                return _answer(204, deleted, {})
+            fields["metadata"] = {name.removeprefix(_USER): value for name, value in headers if name.startswith(_USER)}
+            (put,) = await self._call(*_put(fields, body or b""), deadline_s)
+            return _answer(200, put, {"etag": put.etag})
+        except grpc.aio.AioRpcError as error:
+            trailers = {name.encode(): str(value).encode() for name, value in tuple(error.trailing_metadata() or ())}
+            if b"x-amberio-code" not in trailers:
+                raise Lost(f"{error.code().name}: {error.details()}") from None
+            return Answer(_STATUSES.get(error.code().name, 500), trailers, str(error.details()).encode())
+
+    def close(self) -> None:
+        """Nothing stays open."""
+
+    async def _call(self, name: str, sent: Sequence[dict[str, object]], deadline_s: float) -> list[Any]:
+        method = self._service.methods_by_name[name]
+        request, response = GetMessageClass(method.input_type), GetMessageClass(method.output_type)
+        async with grpc.aio.insecure_channel(self._address, _OPTIONS) as channel:
+            call = channel.stream_stream(f"/{SERVICE}/{name}", request.SerializeToString, response.FromString)
+            return [each async for each in call((request(**fields) for fields in sent), timeout=deadline_s)]
+
+
+def _put(fields: dict[str, object], body: bytes) -> tuple[str, list[dict[str, object]]]:
+    if len(body) <= PIECE_BYTES:
+        return "PutObject", [fields | {"data": body}]
+    sent = [fields | {"size": len(body)}]
+    for start in range(0, len(body), PIECE_BYTES):
+        sent.append({"data": body[start : start + PIECE_BYTES]})
+    return "PutObjectStream", sent
+
+
+def _read(messages: Sequence[Any]) -> Answer:
+    first = messages[0]
+    headers = {
+        "etag": first.etag,
+        "content-type": first.content_type,
+        "last-modified": formatdate(first.last_modified.seconds, usegmt=True),
+        **{_USER + name: value for name, value in first.metadata.items()},
+    }
+    return _answer(304 if first.not_modified else 200, first, headers, b"".join(each.data for each in messages))
+
+
+def _answer(status: int, message: Any, headers: dict[str, str], body: bytes = b"") -> Answer:
+    headers = headers | {"x-amberio-generation": str(message.generation)}
+    return Answer(status, {name.encode(): value.encode() for name, value in headers.items()}, body)
