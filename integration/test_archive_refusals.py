@@ -6,6 +6,8 @@ from typing import Any
 
 import pytest
 
+from impl import metrics
+from impl.tests.moved import assert_moved
 from integration import moto_server
 from integration.cluster import Nodes, blob, running
 from integration.moto_server import Fault
@@ -69,6 +71,7 @@ def test_a_client_that_writes_through_learns_that_the_archive_refuses_its_object
             assert b"<Code>NotArchived</Code>" in refused.body and b"403" in refused.body
             assert nodes.ask("n1", "GET", "/bucket/private/a").body == b"kept"
             assert nodes.ask("n1", "GET", STATE).json["set_aside"] == 1
+            assert_moved(nodes.ask("n1", "GET", "/_metrics").body, metrics.SET_ASIDE)
             moto.trouble = lambda _: "refuse"
             assert nodes.ask("n1", "PUT", "/bucket/public", b"kept").status == 503
 

@@ -11,6 +11,7 @@ from typing import Any
 import botocore.httpsession
 import pytest
 
+from impl import metrics
 from impl.archive.face import Archive
 from impl.archive.remote import RemoteArchive
 from impl.archive.retries import Limits
@@ -25,6 +26,7 @@ from impl.errors import (
     ArchiveUnavailable,
     NotInArchive,
 )
+from impl.tests.moved import assert_moved
 from integration.archives import bucket_of, open_moto, s3_settings
 from integration.moto_server import Fault, Moto, running
 from tracegen.backend.spawning import free_ports
@@ -198,6 +200,7 @@ def test_an_upload_that_cannot_be_aborted_is_counted(moto: Moto) -> None:
         with pytest.raises(ArchiveUnavailable):
             await archive.put("a", LARGE)
         assert archive.metrics.uploads_left == 1 == len(uploads(moto, archive))
+        assert_moved(archive.metrics, metrics.ARCHIVE_UPLOADS_LEFT)
         await archive.close()
 
     asyncio.run(story())

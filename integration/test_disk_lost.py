@@ -191,6 +191,7 @@ def test_with_too_few_others_an_empty_disk_waits_and_says_for_whom(nodes: Nodes)
         )
         assert nodes.ask("n2", "PUT", "/_/api/v1/blobs/p", b"x").status == 503
         assert nodes.ask("n2", "GET", "/_/api/v1/nodes").status == 503
+        assert [nodes.ask("n2", "GET", probe).status for probe in ("/_health", "/_ready")] == [200, 503]
         assert row(nodes.disk("n2") / "registers.db", "SELECT count(*) FROM node WHERE key = 'life'") == 0
         nodes.start("n3")
         back(nodes, "n2")

@@ -1,11 +1,14 @@
-"""The table of metrics in `impl/metrics.py` has exactly the families that a node serves."""
+"""The table of metrics in `impl/metrics.py` has exactly the families that a node serves, and tests move each."""
 
+import ast
 import re
 from dataclasses import dataclass
 from pathlib import Path
 
+from impl import metrics
 from impl.metrics import FAMILIES
 from integration.cluster import Nodes, running
+from integration.packages import ROOT
 
 
 @dataclass
@@ -27,3 +30,17 @@ def test_a_node_serves_each_metric_of_the_table_and_no_other(tmp_path: Path) -> 
     served = re.findall(r"^# TYPE (\S+?)(?:_total)? (counter|gauge|histogram)$", text, re.MULTILINE)
     assert set(served) == {(family.name, family.type) for family in FAMILIES}
     assert len(served) == len(FAMILIES)
+
+
+def test_some_test_sees_each_metric_move() -> None:
+    sources = (file.read_text() for top in ("impl", "integration") for file in (ROOT / top).rglob("test_*.py"))
+    moved = {
+        ast.unparse(argument).rpartition(".")[2]
+        for source in sources
+        if "assert_moved(" in source
+        for call in ast.walk(ast.parse(source))
+        if isinstance(call, ast.Call) and getattr(call.func, "id", getattr(call.func, "attr", "")) == "assert_moved"
+        for argument in call.args
+    }
+    names = {name for name, family in vars(metrics).items() if isinstance(family, metrics.Family)}
+    assert names - moved == set(), "pass each to assert_moved (impl/tests/moved.py) in a test that makes it move"

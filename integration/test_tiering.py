@@ -9,6 +9,8 @@ from typing import Any
 
 import pytest
 
+from impl import metrics
+from impl.tests.moved import assert_moved
 from integration import moto_server
 from integration.cluster import blob, running
 from integration.moto_server import Moto
@@ -157,6 +159,7 @@ def test_parts_that_no_replica_has_come_from_the_archive_once_and_stay(moto: Mot
         )
     assert [reply.body for reply in replies] == [LARGE[at : at + 100] for at in range(0, 8000, 1000)]
     assert sum(request.startswith("GET") for request in moto.seen) == 1
+    assert_moved(through.ask("n1", "GET", "/_metrics").body, metrics.FETCHES_SHARED)
     moto.reset()
     assert through.ask("n1", "GET", blob("evicted")).body == LARGE
     assert moto.seen == []

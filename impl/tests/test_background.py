@@ -6,9 +6,10 @@ from typing import Any
 
 import pytest
 
-from impl import background
+from impl import background, metrics
 from impl.background import BackgroundMetrics, BackgroundTask
 from impl.errors import InternalError
+from impl.tests.moved import assert_moved
 
 WAIT_S = 20.0
 
@@ -56,6 +57,7 @@ def test_a_look_that_fails_is_counted_and_the_next_one_comes() -> None:
     async def story() -> dict[str, float]:
         looking = await kept(Room(InternalError("one"), InternalError("two")), rests_first=False)
         assert looking.looks >= 1
+        assert_moved(BackgroundMetrics([looking]), metrics.BACKGROUND_ERRORS)
         return dict(counted(looking))
 
     assert asyncio.run(story())["amberio_background_errors_total"] == 2

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from impl import metrics
 from impl.archive.remote import PARTS_MAX, RemoteArchive, cut
 from impl.archive.retries import Limits
 from impl.archive.tests.rig import Chance, Clock, StubBucket
@@ -19,6 +20,7 @@ from impl.errors import (
     ArchiveUnavailable,
     TooLarge,
 )
+from impl.tests.moved import assert_moved
 
 PART_BYTES = 10
 LIMITS = Limits(part_bytes=PART_BYTES, attempts_max=1, failures_max=1_000)
@@ -155,6 +157,7 @@ def test_a_flipped_bit_is_never_the_end_of_a_whole_body(where: tuple[int, int]) 
             async for piece in (await archive.get("a")).chunks:
                 read += piece
         assert len(read) < size_bytes and archive.metrics.corrupted == 1
+        assert_moved(archive.metrics, metrics.ARCHIVE_CORRUPTED)
 
     asyncio.run(story())
 

@@ -11,6 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from prometheus_client import CollectorRegistry, generate_latest
 
+from impl import metrics
 from impl.archive.metrics import ArchiveMetrics
 from impl.archive.requests import WRITES, Requests
 from impl.archive.retries import Limits
@@ -23,6 +24,7 @@ from impl.errors import (
     ArchiveUnavailable,
     NotInArchive,
 )
+from impl.tests.moved import assert_moved
 
 LIMITS = Limits(attempts_max=4, retry_budget=20, failures_max=5, pause_s=1.0, pause_max_s=8.0, in_flight_max=3)
 NO_BREAKER = replace(LIMITS, failures_max=1_000_000)
@@ -71,6 +73,7 @@ def test_the_circuit_opens_in_an_outage_and_closes_again_after_it() -> None:
             with pytest.raises(ArchiveUnavailable):
                 await rig.requests.ask("head_object", rig.answering(ArchiveUnavailable("out")))
         assert rig.sent == LIMITS.failures_max and rig.metrics.opened == 1
+        assert_moved(rig.metrics, metrics.ARCHIVE_CIRCUIT_OPENED)
         rig.clock.s += LIMITS.pause_s
         with pytest.raises(ArchiveUnavailable):
             await rig.requests.ask("head_object", rig.answering(ArchiveUnavailable("still out")))
@@ -194,6 +197,7 @@ def test_no_more_are_sent_at_once_than_allowed_and_no_more_wait() -> None:
         asked = [asyncio.ensure_future(rig.requests.ask("get_object", request)) for _ in range(20)]
         await asyncio.sleep(0.01)
         assert (rig.requests.in_flight, rig.requests.waiting, most) == (3, 5, 3)
+        assert_moved(rig.metrics, metrics.ARCHIVE_IN_FLIGHT, metrics.ARCHIVE_WAITING)
         is_free.set()
         answers = await asyncio.gather(*asked, return_exceptions=True)
         assert most == 3 and answers.count("done") == 8

@@ -4,8 +4,10 @@ from collections.abc import Mapping
 
 import pytest
 
+from impl import metrics
 from impl.cluster.clocks import Clocks
 from impl.doors import RealClock
+from impl.tests.moved import assert_moved
 
 DAY_S = 86_400.0
 
@@ -34,3 +36,5 @@ def test_a_clock_is_wrong_if_most_others_agree_on_another_time(
         clocks.received(node, 10**12 + int(1000 * ahead_s))
     assert clocks.behind_s == behind_s
     assert (clocks.fault() is not None) == (behind_s != 0)
+    if behind_s:
+        assert_moved(clocks, metrics.CLOCK_BEHIND)

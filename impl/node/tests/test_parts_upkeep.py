@@ -14,6 +14,7 @@ from typing import Any, Final, cast
 import msgspec
 import pytest
 
+from impl import metrics
 from impl.archive.tests.rig import Clock
 from impl.cluster.peers import Peers
 from impl.errors import AmberioError, NeverWritten
@@ -34,6 +35,7 @@ from impl.storage.parts import PartStore
 from impl.storage.tests.rig import BadSectors, Remembering, head
 from impl.storage.tests.several_disks import SLOTS, Opened, break_disk, places
 from impl.storage.tests.test_rotten_rows import rot
+from impl.tests.moved import assert_moved
 
 GROUP: Final = ReplicaSet(("n1", "n2"), 1)
 GRACE_S: Final = 5.0
@@ -234,6 +236,7 @@ def test_parts_that_a_rotten_row_may_name_stay_until_the_object_is_written_anew_
             assert node.there() == set(named)
             assert set(await node.parts.names([slot])) == {(slot, digest_of(path)) for path in (rotten, "another")}
             assert unreadable(node) == 1
+            assert_moved(node.collector, metrics.GC_SLOTS_UNREADABLE)
             await node.write(rotten)
             await node.collect()
             assert set(await node.parts.names([slot])) == {(slot, digest_of(rotten))}

@@ -9,12 +9,14 @@ from pathlib import Path
 
 import pytest
 
+from impl import metrics
 from impl.errors import AmberioError, Overloaded
 from impl.model import VIRGIN
 from impl.storage import commits
 from impl.storage.steps import Committed
 from impl.storage.store import RegisterStore
 from impl.storage.tests.rig import WAIT_S, Remembering, accepting, disk_stalled, opened, preparing
+from impl.tests.moved import assert_moved
 
 
 def test_nobody_sees_a_state_before_it_is_on_disk(tmp_path: Path) -> None:
@@ -85,6 +87,7 @@ def test_steps_that_wait_together_are_committed_together_and_published_in_order(
                 while store.queued[0] < 300:  # noqa: ASYNC110 - cold reads come back one by one, without a signal
                     await asyncio.sleep(0.01)
                 assert not order
+                assert_moved(store.metrics, metrics.STEPS_QUEUED, metrics.STEPS_QUEUED_BYTES)
             await asyncio.wait_for(asyncio.gather(*done), WAIT_S)
             # one group was stuck on the disk, everything else went with the next
             assert _commits(store) - commits_before <= 2

@@ -1,0 +1,23 @@
+"""Read repair is bounded."""
+
+import asyncio
+from unittest.mock import Mock
+
+from impl import metrics
+from impl.doors import RealClock
+from impl.model import Ballot
+from impl.node.limits import Timing
+from impl.node.request.read_repair import NOTICES_MAX, ReadRepair
+from impl.tests.moved import assert_moved, moved
+
+
+def test_a_notice_beyond_the_limit_is_dropped_and_counted() -> None:
+    async def story() -> None:
+        repair = ReadRepair(Mock(node_id="n1"), Mock(), Mock(), clock=RealClock(), timing=Timing(), is_enabled=True)
+        for number in range(NOTICES_MAX + 1):
+            assert metrics.READ_REPAIR_DROPPED.name not in moved(repair)
+            repair.is_behind("n2", f"path-{number}", "n1", Ballot(1, "n1"))
+        assert_moved(repair, metrics.READ_REPAIR_DROPPED)
+        await repair.close()
+
+    asyncio.run(story())
