@@ -273,5 +273,10 @@ ARCHIVE_CIRCUIT_OPENED: Final = Counter(
     "amberio_archive_circuit_opened", "How often the circuit breaker opened: the archive had stopped answering."
 )
 
+MASTER_KEYS_MISSING: Final = Gauge(
+    "amberio_master_keys_missing", "Master keys that the cluster uses and this node lacked at its start or last reload."
+)
+RESEALED: Final = Counter("amberio_resealed", "Versions, uploads and accounts that key rotation has sealed anew.")
+
 FAMILIES: Final = tuple(family for family in vars().copy().values() if isinstance(family, Family))
 """All of them."""

@@ -7,6 +7,7 @@ is called for.
 from typing import Final
 
 COMMANDS: Final = {
+    "encryption": "impl.cli.encryption:app",
     "openapi": "impl.cli.openapi:app",
 }
 """Each command or group of commands, and its `typer.Typer`, as module and attribute."""

@@ -6,8 +6,8 @@ client does; and it then seals nothing, as the other nodes might be unable to op
 Spec: KeyRotation.
 """
 
-from collections.abc import Callable, Collection
-from typing import Final, Protocol
+from collections.abc import Callable
+from typing import Final, Literal, Protocol
 
 import msgspec
 
@@ -45,18 +45,19 @@ class Registers(Protocol):
     ) -> Written: ...
 
 
+State = Literal["active", "retiring", "retired"]
+"""Only an active key may seal. Nothing needs a retired one any more. A key never returns to an earlier state."""
+
+
 class Use(msgspec.Struct, frozen=True):
-    """The canary's record of a key. `retiring` is the canary's generation when its rotation began, or 0."""
+    """The canary's record of a key."""
 
     name: str
-    retiring: int = 0
+    state: State = "active"
 
 
-class Canary(msgspec.Struct, frozen=True):
-    """The keys in use, by id, as of a generation of the register."""
-
-    generation: int
-    uses: dict[str, Use]
+Canary = dict[str, Use]
+"""The keys that the cluster has used, by id."""
 
 
 class ClusterKeys:
@@ -64,10 +65,6 @@ class ClusterKeys:
 
     def __init__(self, node: Registers, keys: MasterKeys) -> None:
         self._node = node
-        self.keys = keys
-
-    def take_over(self, keys: MasterKeys) -> None:
-        """Use the keys of a reloaded configuration."""
         self.keys = keys
 
     async def seal(self, secret: bytes, context: str, name: str = DEFAULT_KEY) -> str:
@@ -93,22 +90,26 @@ class ClusterKeys:
         """The current version of a key, once the canary has it (spec: Record, Seal). Raises KeyUnavailable."""
         if (key := self.keys.current.get(name)) is None:
             raise KeyUnavailable(f"this node has no master key named {name!r}; add it to encryption.keys")
-
-        def record(canary: Canary) -> dict[str, Use]:
-            self.require(canary, (name,))
-            if canary.uses.get(key.key_id, Use(name)).retiring:
-                raise KeyUnavailable(
-                    f"the master key {key.key_id} is being retired; put the new one first on this node"
-                )
-            return canary.uses | {key.key_id: Use(name)}
-
-        await self.change_canary(record)
+        await self.change_canary(lambda canary: self.recorded(canary, key))
         return key
 
-    def require(self, canary: Canary, names: Collection[str]) -> None:
-        """Raises KeyUnavailable unless this node has every version in use of the keys with these names."""
-        lacked = {key_id: use.name for key_id, use in canary.uses.items() if key_id not in self.keys.by_id}
-        if missing := [f"{name} ({key_id})" for key_id, name in lacked.items() if name in names]:
+    def recorded(self, canary: Canary, key: MasterKey) -> Canary:
+        """The canary with an active key. Raises KeyUnavailable if this node must not seal with it."""
+        self.require({key_id: use for key_id, use in canary.items() if use.name == key.name})
+        use = canary.get(key.key_id, Use(key.name))
+        if use.state != "active":
+            raise KeyUnavailable(
+                f"the master key {key.key_id} is {use.state}; put a newer one first in encryption.keys"
+            )
+        return canary | {key.key_id: use}
+
+    def missing(self, canary: Canary) -> list[str]:
+        """The ids of the keys that the cluster needs and this node lacks."""
+        return [key_id for key_id, use in canary.items() if use.state != "retired" and key_id not in self.keys.by_id]
+
+    def require(self, canary: Canary) -> None:
+        """Raises KeyUnavailable if any key is missing."""
+        if missing := [f"{canary[key_id].name} ({key_id})" for key_id in self.missing(canary)]:
             raise KeyUnavailable(
                 f"the cluster uses master keys that this node lacks: {', '.join(missing)}; add them to "
                 "encryption.keys, and if auth.cluster_secret was changed, add the former one"
@@ -116,25 +117,27 @@ class ClusterKeys:
 
     async def canary(self) -> Canary:
         """Read the canary."""
-        head = await self._node.head(CANARY)
-        if head is None:
-            return Canary(0, {})
-        return Canary(head.generation, msgspec.json.decode(head.body or b"{}", type=dict[str, Use]))
+        return _canary_in(await self._node.head(CANARY))
 
-    async def change_canary(self, edit: Callable[[Canary], dict[str, Use]]) -> None:
+    async def change_canary(self, edit: Callable[[Canary], Canary]) -> None:
         """Change the canary atomically; nothing is written if it stays the same. Raises Overloaded."""
         for _ in range(TRIES_MAX):
-            canary = await self.canary()
-            if (uses := edit(canary)) == canary.uses:
+            head = await self._node.head(CANARY)
+            canary, generation = _canary_in(head), 0 if head is None else head.generation
+            if (changed := edit(canary)) == canary:
                 return
-            body = msgspec.json.encode(uses)
+            body = msgspec.json.encode(changed)
             written = await self._node.write(
                 CANARY,
-                Stored(body, (), len(body), f"canary-{canary.generation + 1}"),
-                condition=Condition("generation_is", generation=canary.generation),
+                Stored(body, (), len(body), f"canary-{generation + 1}"),
+                condition=Condition("generation_is", generation=generation),
                 write_id=None,
                 content_type="application/json",
             )
             if written.outcome != "refused":
                 return
         raise Overloaded("the list of master keys in use keeps changing; try again")
+
+
+def _canary_in(head: Head | None) -> Canary:
+    return {} if head is None or not head.body else msgspec.json.decode(head.body, type=Canary)

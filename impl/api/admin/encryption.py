@@ -1,0 +1,69 @@
+"""The admin API's operations on master keys. Keys themselves are only ever in configurations."""
+
+from typing import Literal
+
+import msgspec
+
+from impl.api.admin.endpoints import endpoint
+from impl.api.encryption.rotation import Rotation
+from impl.keys.cluster_keys import State
+
+
+class MasterKeyStatus(msgspec.Struct, frozen=True):
+    """A version of a master key: its `state` in the cluster, and what the answering node does with it."""
+
+    key_id: str
+    name: str
+    state: State | Literal["unused"]
+    here: Literal["encrypts", "decrypts", "absent"]
+
+
+class MasterKeyList(msgspec.Struct, frozen=True):
+    """`missing` has the ids of keys that this node needs and lacks; `resealed` counts its work since it started."""
+
+    keys: list[MasterKeyStatus]
+    missing: list[str]
+    resealed: int
+
+
+class LostKey(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A key that no node has."""
+
+    key_id: str
+
+
+class EncryptionAdmin:
+    """Master keys."""
+
+    def __init__(self, rotation: Rotation) -> None:
+        self._rotation = rotation
+
+    @endpoint("GET", "/encryption/keys", "ListMasterKeys")
+    async def keys(self) -> MasterKeyList:
+        """The master keys that this node has or the cluster has used."""
+        cluster = self._rotation.keys
+        canary, ours = await cluster.canary(), cluster.keys
+        listed = [
+            MasterKeyStatus(
+                key_id,
+                key.name,
+                canary[key_id].state if key_id in canary else "unused",
+                "encrypts" if key is ours.current[key.name] else "decrypts",
+            )
+            for key_id, key in ours.by_id.items()
+        ]
+        absent = {key_id: use for key_id, use in canary.items() if key_id not in ours.by_id}
+        listed += [MasterKeyStatus(key_id, use.name, use.state, "absent") for key_id, use in absent.items()]
+        return MasterKeyList(listed, cluster.missing(canary), self._rotation.resealed)
+
+    @endpoint("POST", "/encryption/rotate", "RotateMasterKeys")
+    async def rotate(self) -> MasterKeyList:
+        """Start or resume retiring all but the first version of each key in this node's configuration."""
+        await self._rotation.begin()
+        return await self.keys()
+
+    @endpoint("DELETE", "/encryption/keys/{key_id}", "AbandonMasterKey")
+    async def abandon(self, asked: LostKey) -> MasterKeyList:
+        """Go on without a lost key. What it encrypted stays unreadable until it is configured again."""
+        await self._rotation.abandon(asked.key_id)
+        return await self.keys()

@@ -1,0 +1,50 @@
+"""`amberio encryption`: the master keys of a cluster (docs/encryption.md)."""
+
+import time
+from typing import Annotated, Any, Final
+from urllib.parse import quote
+
+import typer
+
+from impl.cli.declaring import command, group
+from impl.cli.output import progress, table
+from impl.cli.session import Session
+
+POLL_S: Final = 0.5
+
+app = group("Check and rotate master keys.")
+
+
+@command(app, "encryption status")
+def status(session: Session) -> None:
+    """List the master keys. Exits with 1 if the node lacks one that the cluster needs."""
+    _show(session, session.admin("GET", "/encryption/keys"))
+
+
+@command(app, "encryption rotate")
+def rotate(
+    session: Session, wait: Annotated[bool, typer.Option(help="Wait until the older keys are retired.")] = True
+) -> None:
+    """Retire all but the first version of each key. Every node must already have the new one first."""
+    listed = session.admin("POST", "/encryption/rotate")
+    with progress("Waiting for writes in progress") as shown:
+        while wait and not listed["missing"] and any(key["state"] == "retiring" for key in listed["keys"]):
+            time.sleep(POLL_S)
+            before, listed = listed, session.admin("GET", "/encryption/keys")
+            if listed["resealed"] != before["resealed"]:
+                shown.update(f"{listed['resealed']} data keys sealed anew")
+    _show(session, listed)
+
+
+@command(app, "encryption abandon 5f0c9a1e7b3d2468")
+def abandon(session: Session, key_id: Annotated[str, typer.Argument(help="As `status` shows it.")]) -> None:
+    """Go on without a lost key. What it encrypted stays unreadable until it is configured again."""
+    _show(session, session.admin("DELETE", f"/encryption/keys/{quote(key_id, safe='')}"))
+
+
+def _show(session: Session, listed: dict[str, Any]) -> None:
+    rows = [(key["name"], key["key_id"], key["state"], key["here"]) for key in listed["keys"]]
+    warnings = [f"This node lacks {key_id}: add it to encryption.keys." for key_id in listed["missing"]]
+    session.show(listed, table(("name", "id", "in the cluster", "on this node"), rows), *warnings)
+    if warnings:
+        raise typer.Exit(1)
