@@ -31,6 +31,8 @@ nav:
       - Connect an S3 client: clients.md
       - Manage access: access.md
       - Encrypt objects: encryption.md
+      - Host a website: website.md
+      - Query an object: select.md
       - Use gRPC: grpc.md
       - Monitor: monitoring.md
       - Connect nodes: nodes.md
@@ -49,6 +51,7 @@ nav:
   - Reference:
       - Configuration: configuration.md
       - S3 operations: s3.md
+      - Smaller differences from S3: s3-notes.md
       - Native and internal APIs: native-api.md
       - Commands: commands.md
       - Manifests: manifests.md

@@ -45,15 +45,14 @@ NO_BALLOT: Final = Ballot(0, "")
 
 Attributes = tuple[tuple[str, str], ...]
 """Names and values that an API stores with an object; below the API, only the following have a meaning."""
-ENVELOPE: Final = "envelope"
-"""The attribute without which an encrypted body cannot be read, so that the archive must keep it."""
-STORED_BYTES: Final = "stored-bytes"
-"""The attribute with the size of an encrypted body; a head's `size_bytes` is that of the plaintext."""
-ARCHIVED_ETAG: Final = "archived-etag"
-"""The attribute with the archive's etag of an encrypted body that was imported; a head's `etag` is the client's."""
-OF_ENCRYPTION: Final = frozenset({ENVELOPE, STORED_BYTES, ARCHIVED_ETAG})
 STATE_START: Final = ":"
 """The prefix of attributes that are a version's state, such as its lock: no header sets them, and copies lack them."""
+ENVELOPE: Final = STATE_START + "envelope"
+"""The attribute without which an encrypted body cannot be read, so that the archive must keep it."""
+STORED_BYTES: Final = STATE_START + "stored-bytes"
+"""The attribute with the size of an encrypted body; a head's `size_bytes` is that of the plaintext."""
+ARCHIVED_ETAG: Final = STATE_START + "archived-etag"
+"""The attribute with the archive's etag of an encrypted body that was imported; a head's `etag` is the client's."""
 
 
 def attribute(attributes: Attributes, name: str) -> str:

@@ -65,3 +65,18 @@ def read(s3: Any, at: dict[str, str], mode: str, **more: Any) -> bytes:
     answer = s3.get_object(**at, **READING[mode], **more)
     assert mode_of(answer) == mode
     return bytes(answer["Body"].read())
+
+
+def encrypt_by_default(s3: Any, bucket: str, key_id: str = "", **rule: Any) -> None:
+    """Give a bucket a default: SSE-KMS with this key, or SSE-S3."""
+    default = {"SSEAlgorithm": "aws:kms", "KMSMasterKeyID": key_id} if key_id else {"SSEAlgorithm": "AES256"}
+    rules = [{"ApplyServerSideEncryptionByDefault": default, **rule}]
+    s3.put_bucket_encryption(Bucket=bucket, ServerSideEncryptionConfiguration={"Rules": rules})
+
+
+def selected(s3: Any, sql: str, read_as: dict[str, Any], **at: Any) -> tuple[bytes, dict[str, int]]:
+    """The result of a query as CSV, and its statistics."""
+    formats = {"InputSerialization": read_as, "OutputSerialization": {"CSV": {}}}
+    *records, stats, end = s3.select_object_content(**at, Expression=sql, ExpressionType="SQL", **formats)["Payload"]
+    assert end == {"End": {}}
+    return b"".join(event["Records"]["Payload"] for event in records), stats["Stats"]["Details"]

@@ -55,7 +55,8 @@ def test_parts_are_listed_in_pages(s3: Any, bucket: str) -> None:
     assert [part["PartNumber"] for part in first["Parts"]] == [1, 2]
     rest = attributes(s3, bucket, "in parts", ["ObjectParts"], MaxParts=2, PartNumberMarker=2)["ObjectParts"]
     assert (rest["TotalPartsCount"], rest["IsTruncated"], rest["PartNumberMarker"]) == (3, False, 2)
-    assert rest["Parts"] == [{"PartNumber": 3, "Size": 7}] and "NextPartNumberMarker" not in rest
+    assert rest["Parts"] == [{"PartNumber": 3, "Size": 7, "ChecksumSHA256": parts[2]["ChecksumSHA256"]}]
+    assert "NextPartNumberMarker" not in rest
     beyond = attributes(s3, bucket, "in parts", ["ObjectParts"], PartNumberMarker=9)["ObjectParts"]
     assert not beyond["IsTruncated"] and "Parts" not in beyond
 

@@ -142,15 +142,13 @@ def test_versioning_that_is_set_through_one_node_is_set_on_all(nodes: S3Nodes, s
 # -- unsupported configurations
 
 UNSET = {
-    "encryption": "ServerSideEncryptionConfigurationNotFoundError",
     "lifecycle": "NoSuchLifecycleConfiguration",
     "ownershipControls": "OwnershipControlsNotFoundError",
     "publicAccessBlock": "NoSuchPublicAccessBlockConfiguration",
     "replication": "ReplicationConfigurationNotFoundError",
-    "website": "NoSuchWebsiteConfiguration",
 }
-EMPTY = ("accelerate", "logging", "notification", "requestPayment")
-NOT_OFFERED = (*UNSET, *EMPTY, "analytics", "inventory", "metrics")
+EMPTY = ("logging", "notification")
+NOT_OFFERED = (*UNSET, *EMPTY, "metadataTable")
 
 
 def test_configurations_that_are_not_offered_say_so_and_never_fail(nodes: S3Nodes, bucket: str) -> None:

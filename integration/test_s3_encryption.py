@@ -2,11 +2,13 @@
 
 import base64
 import hashlib
+import json
 import os
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
+import urllib3
 
 from integration.cluster import running
 from integration.encrypting import (
@@ -20,8 +22,10 @@ from integration.encrypting import (
     WRITING,
     EncryptingNodes,
     content,
+    encrypt_by_default,
     mode_of,
     read,
+    selected,
     upload,
 )
 from integration.s3_cluster import refused
@@ -106,6 +110,68 @@ def test_each_version_keeps_its_own_key(s3: Any, at: At) -> None:
     s3.put_bucket_versioning(Bucket=at["Bucket"], VersioningConfiguration={"Status": "Enabled"})
     s3.copy_object(**at, CopySource=at, **COPYING["sse-c"], **KMS)
     assert read(s3, at, "sse-kms") == read(s3, at, "sse-c", VersionId="null") == body
+
+
+def test_a_buckets_default_holds_for_every_way_to_write(nodes: EncryptingNodes, s3: Any, bucket: str, at: At) -> None:
+    source, body = at | {"Key": "from before"}, content(FRAME + 1)
+    s3.put_object(**source, Body=body)
+    encrypt_by_default(s3, bucket, "alias/payroll", BlockedEncryptionTypes={"EncryptionType": ["SSE-C"]})
+    form = s3.generate_presigned_post(**at)
+    for versioning in ("Suspended", "Enabled"):
+        s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": versioning})
+        for write in (
+            lambda: s3.put_object(**at, Body=body),
+            lambda: s3.copy_object(**at, CopySource=source),
+            lambda: upload(s3, at, "plain", {1: body}),
+            lambda: urllib3.request("POST", form["url"], fields=form["fields"] | {"file": ("k", body)}),
+            lambda: nodes.put("n1", f"{bucket}/k", body),
+        ):
+            s3.delete_object(**at)
+            write()
+            assert read(s3, at, "sse-kms") == nodes.get("n1", f"{bucket}/k").body == body
+    assert [nodes.put("n1", f"{bucket}/k", b"x", x_amberio_write_id="w").status for _ in range(2)] == [201, 200]
+    assert read(s3, source, "plain") == body
+    assert mode_of(s3.put_object(**at, Body=b"small", **WRITING["sse-s3"])) == "sse-s3"
+    with refused("AccessDenied"):
+        s3.put_object(**at, Body=b"", **CUSTOMER)
+
+
+@pytest.mark.deep
+def test_iceberg_metadata_follows_the_buckets_default(nodes: EncryptingNodes, s3: Any, bucket: str) -> None:
+    encrypt_by_default(s3, bucket)
+    namespaces = f"/_/iceberg/v1/{bucket}/namespaces"
+    table = {"name": "t", "schema": {"type": "struct", "fields": []}}
+    assert nodes.ask("n1", "POST", namespaces, b'{"namespace": ["n"]}').status == 200
+    assert nodes.ask("n1", "POST", f"{namespaces}/n/tables", json.dumps(table).encode()).status == 200
+    loaded = nodes.ask("n1", "GET", f"{namespaces}/n/tables/t").json
+    key = loaded["metadata-location"].removeprefix(f"s3://{bucket}/")
+    assert json.loads(read(s3, {"Bucket": bucket, "Key": key}, "sse-s3")) == loaded["metadata"]
+
+
+@pytest.mark.parametrize("mode", ENCRYPTED)
+def test_an_encrypted_version_is_locked_and_released_without_its_key(s3: Any, mode: str) -> None:
+    at = {"Bucket": f"locked-{mode}", "Key": "k"}
+    s3.create_bucket(Bucket=at["Bucket"], ObjectLockEnabledForBucket=True)
+    at["VersionId"] = s3.put_object(**at, Body=b"kept", ObjectLockLegalHoldStatus="ON", **WRITING[mode])["VersionId"]
+    with refused("AccessDenied"):
+        s3.delete_object(**at)
+    s3.put_object_legal_hold(**at, LegalHold={"Status": "OFF"})
+    assert read(s3, at, mode) == b"kept"
+    s3.delete_object(**at)
+
+
+@pytest.mark.deep
+def test_a_query_reads_the_plaintext_and_no_more_than_it_needs(s3: Any, at: At) -> None:
+    body = b"".join(b"%d,%s\n" % (number, b"x" * 500) for number in range(6000))
+    s3.put_object(**at, Body=body, **CUSTOMER)
+    with refused("InvalidRequest"):
+        selected(s3, "SELECT * FROM S3Object", {"CSV": {}}, **at)
+    for _ in range(2):  # more queries than may run at once: each must give its slot back
+        assert selected(s3, "SELECT * FROM S3Object", {"CSV": {}}, **at, **CUSTOMER)[0] == body
+        first, stats = selected(s3, "SELECT * FROM S3Object LIMIT 1000", {"CSV": {}}, **at, **CUSTOMER)
+        assert first.splitlines() == body.splitlines()[:1000] and stats["BytesScanned"] < len(body) // 2
+        with refused("InvalidQuery", 400):
+            selected(s3, "DROP TABLE S3Object", {"CSV": {}}, **at, **CUSTOMER)
 
 
 def test_without_the_customers_key_nothing_is_read_or_added(nodes: EncryptingNodes, s3: Any, at: At) -> None:

@@ -34,6 +34,7 @@ MEANINGS: Final = {
         "anonymous": "anyone may do anything through S3: for tests and trusted networks",
         "simple_keys": "allow key and secret in the headers `x-access-key` and `x-secret-key`",
         "signature_v2": "allow AWS Signature Version 2, which boto3 presigns URLs and forms with by default",
+        "website_domains": "domains for [websites](website.md): `BUCKET.DOMAIN`",
         "customer_keys_without_tls": "accept SSE-C keys over plain HTTP, as behind a proxy that ends TLS",
         "part_bytes_min": "the minimum size of each part of a multipart upload but the last; AWS has 5 MiB",
     },

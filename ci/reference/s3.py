@@ -5,7 +5,7 @@ from typing import Final
 
 from impl.api.s3.access import OF_ANY_KEY, OF_EACH
 from impl.api.s3.operations import ROWS, Row
-from impl.api.s3.wishes import EVERYWHERE, PAYER, Wishes
+from impl.api.s3.wishes import EVERYWHERE, Wishes
 
 _PERMISSIONS: Final = {OF_ANY_KEY: "any key", OF_EACH: "`s3:DeleteObject` for each object"}
 _BEGIN: Final = """\
@@ -18,12 +18,13 @@ with an error; none is acknowledged and ignored. `?name` is an argument of the q
 body, `body` any other body, and the rest are headers. An `x-amz-*` header or an element that an operation does not know
 is refused, too.
 
-Honoured everywhere: {everywhere}. Harmless everywhere: {payer}.
+Honoured everywhere: {everywhere}.
 
 The permission is the action that a bucket policy must allow ([access](access.md)). For a version, it is the action for
 versions, such as `s3:GetObjectVersion`; for a copy, the source needs `s3:GetObject`, too.
 
-An operation that is not in this table answers `NotImplemented` (501).
+An operation that is not in this table answers `NotImplemented` (501). More on
+[encryption](encryption.md), [websites](website.md), [queries](select.md), and [smaller differences](s3-notes.md).
 
 | operation | permission | honoured | harmless | refused |
 |---|---|---|---|---|
@@ -39,14 +40,14 @@ def document() -> str:
     """The page."""
     reasons: dict[str, int] = {}
     lines = [_line(row, reasons) for row in ROWS]
-    begin = _BEGIN.format(everywhere=_names(sorted(EVERYWHERE)), payer=f"{_names(PAYER.names)} ({PAYER.why})")
+    begin = _BEGIN.format(everywhere=_names(sorted(EVERYWHERE)))
     notes = "\n".join(f"{number}. {why}" for why, number in reasons.items())
     return begin + "\n".join(lines) + "\n" + _END.format(notes=notes)
 
 
 def _line(row: Row, reasons: dict[str, int]) -> str:
     inputs = row.inputs
-    harmless = _with_reasons((wishes for wishes in inputs.harmless if wishes is not PAYER), reasons)
+    harmless = _with_reasons(inputs.harmless, reasons)
     honoured = _names(sorted(inputs.honoured - EVERYWHERE))
     permission = _PERMISSIONS.get(row.action, f"`{row.action}`")
     return f"| {row.name} | {permission} | {honoured} | {harmless} | {_with_reasons(inputs.refused, reasons)} |"

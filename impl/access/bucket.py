@@ -12,6 +12,7 @@ import msgspec
 from impl.access.errors import InvalidRequest
 from impl.model import BUCKETS_START, INLINE_BODY_BYTES_MAX, Attributes, Head
 from impl.rules.object_lock import ObjectLockConfiguration
+from impl.rules.website import WebsiteConfiguration
 
 START: Final = BUCKETS_START
 """The prefix of the paths of buckets' registers."""
@@ -65,6 +66,9 @@ class Documents(msgspec.Struct, frozen=True, omit_defaults=True):
 
     policy: str = ""
     encryption: EncryptionRule | None = None
+    website: WebsiteConfiguration | None = None
+    requester_pays: bool = False
+    is_acceleration_suspended: bool = False
     object_lock: ObjectLockConfiguration | None = None
     cors: tuple[CorsRule, ...] = ()
     tags: tuple[Tag, ...] = ()

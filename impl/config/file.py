@@ -284,10 +284,10 @@ def _read_s3(section: Section) -> S3Settings:
     region = section.text("region", usual.region)
     if not REGION.fullmatch(region):
         section.fault("region", region, "use lower-case letters, digits and '-', such as us-east-1")
-    domains = section.texts("domains")
+    domains, website_domains = _read_domains(section, "domains"), _read_domains(section, "website_domains")
     for domain in domains:
-        if not HOST_NAME.fullmatch(domain):
-            section.fault("domains", domain, "use lower-case host names without a port, such as s3.example.org")
+        if any(f".{domain}".endswith(f".{above}") for above in website_domains):
+            section.fault("domains", domain, "websites are served there; give them a domain of their own")
     file = section.path("credentials_file", "")
     simple_keys = section.boolean("simple_keys", usual.simple_keys)
     if simple_keys and not file:
@@ -298,11 +298,20 @@ def _read_s3(section: Section) -> S3Settings:
         region=region,
         anonymous=section.boolean("anonymous", usual.anonymous),
         domains=domains,
+        website_domains=website_domains,
         simple_keys=simple_keys,
         customer_keys_without_tls=section.boolean("customer_keys_without_tls", usual.customer_keys_without_tls),
         signature_v2=section.boolean("signature_v2", usual.signature_v2),
         part_bytes_min=section.integer("part_bytes_min", PART_BYTES_MIN, low=1, high=PART_BYTES_MIN),
     )
+
+
+def _read_domains(section: Section, key: str) -> tuple[str, ...]:
+    domains = section.texts(key)
+    for domain in domains:
+        if not HOST_NAME.fullmatch(domain):
+            section.fault(key, domain, "use lower-case host names without a port, such as s3.example.org")
+    return domains
 
 
 def _read_tls(root: Section, nodes: tuple[NodeSettings, ...]) -> TlsSettings | None:

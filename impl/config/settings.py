@@ -175,6 +175,7 @@ class S3Settings(msgspec.Struct, frozen=True):
     simple_keys: bool = False
     signature_v2: bool = True
     part_bytes_min: int = PART_BYTES_MIN
+    website_domains: tuple[str, ...] = ()
     customer_keys_without_tls: bool = False
 
 

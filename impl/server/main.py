@@ -25,7 +25,9 @@ from impl.access.auth import Verifier
 from impl.access.keys_file import LOOKS_EVERY_S, KeysFile
 from impl.access.keys_file import read as read_keys
 from impl.access.settings import anonymous_access
+from impl.api.admin.encryption import EncryptionAdmin
 from impl.api.archive import ArchiveApi
+from impl.api.encryption.rotation import Rotation
 from impl.api.encryption.service import Encryption
 from impl.api.guard import Guard
 from impl.api.health import HealthApi, checks_of
@@ -184,14 +186,16 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
     extras, process = Extras(settings), ProcessMetrics(RealClock())
     try:
         cluster_keys = ClusterKeys(node.node, _master_keys(settings))
-        reloads.register("master keys", _master_keys, cluster_keys.take_over, covers=("encryption.keys",))
+        rotation = Rotation(node.node, cluster_keys, RealClock(), settings.encryption.rotation_grace_s)
+        node.collectors += (rotation,)
+        reloads.register("master keys", _master_keys, rotation.take_over, covers=("encryption.keys",))
         vault = None if settings.encryption.vault is None else Vault(settings.encryption.vault)
         encryption = Encryption(node.node, cluster_keys, RealRandom(), vault)
         api = NativeApi(node.node, encryption)
         verifier = Verifier(keys.ring, settings.s3.region, settings.s3.simple_keys, settings.s3.signature_v2)
         s3 = S3Api(node.node, settings.s3, verifier, RealClock(), encryption=encryption)
         guard = Guard(node.node, verifier, RealClock(), settings.native, settings.monitoring, s3.bucket_guard)
-        apis = ClientApis(api, s3 if settings.s3.enabled else None, guard, administration())
+        apis = ClientApis(api, s3 if settings.s3.enabled else None, guard, administration(EncryptionAdmin(rotation)))
         listener, *for_nodes = await _listen(start, node, apis, reloads, direct, extras=extras, process=process)
         if certificate is not None and me.tls_bind_addr is not None:
             await listener.add_tls(me.tls_bind_addr.host, me.tls_bind_addr.port, certificate.context)
@@ -206,6 +210,7 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
         if greeting:
             print(greeting, flush=True)
         beside = _beside(reloads, keys, process, RealClock())
+        beside += (rotation.task,)
         for task in beside:
             task.start()
         node.background.watch(*beside, *(each.time_limits for each in (listener, *for_nodes)))

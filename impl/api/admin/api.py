@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
+from impl.api.admin.encryption import EncryptionAdmin
 from impl.api.admin.endpoints import Endpoint, endpoint, endpoints_of
 from impl.api.admin.openapi import document
 from impl.api.guard import ADMIN
@@ -21,7 +22,10 @@ class DescriptionAdmin:
         return document(ENDPOINTS)
 
 
-SECTIONS: Final[tuple[type, ...]] = (DescriptionAdmin,)
+SECTIONS: Final[tuple[type, ...]] = (
+    DescriptionAdmin,
+    EncryptionAdmin,
+)
 """The classes that declare operations. `impl/server/administration.py` makes one object of each."""
 
 ENDPOINTS: Final = tuple(each for section in SECTIONS for each in endpoints_of(section))

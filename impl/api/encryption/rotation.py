@@ -42,6 +42,9 @@ class Rotation(Collector):
         self._requested = asyncio.Event()
         self._is_done = False
         self._missing = 0
+        self._retiring: Collection[str] = ()
+        self._left: dict[str, str | None] = {}
+        """For each prefix that is not finished, the last path that is. A pass goes on there after an error."""
 
     def take_over(self, keys: MasterKeys) -> None:
         """Use the keys of a reloaded configuration, and check them."""
@@ -100,22 +103,23 @@ class Rotation(Collector):
         """Spec: Start, then Read and Reseal for each path, then Finish."""
         if not key_ids:
             return
-        await self._clock.sleep(self._grace_s)
-        for prefix in (CONTROL_START, UPLOADS_START, ""):
-            await self._reseal_below(prefix, key_ids)
+        if key_ids != self._retiring:
+            await self._clock.sleep(self._grace_s)
+            self._retiring, self._left = key_ids, dict.fromkeys((CONTROL_START, UPLOADS_START, ""))
+        while self._left:
+            await self._reseal_page(next(iter(self._left)), key_ids)
         await self.keys.change_canary(lambda canary: _moved(canary, key_ids, "retired"))
         log.info("master keys retired", key_ids=", ".join(key_ids))
 
-    async def _reseal_below(self, prefix: str, key_ids: Collection[str]) -> None:
-        after: str | None = None
-        while True:
-            page = await self._node.list(prefix, PAGE, after, True, with_older=True)
-            for path, head in page.items:
-                for version in head.versions:
-                    if _sealed_by(key_ids, path, version.attributes):
-                        await self._reseal(path, version.id, key_ids)
-            if (after := page.next_after) is None:
-                return
+    async def _reseal_page(self, prefix: str, key_ids: Collection[str]) -> None:
+        page = await self._node.list(prefix, PAGE, self._left[prefix], True, with_older=True)
+        for path, head in page.items:
+            for version in head.versions:
+                if _sealed_by(key_ids, path, version.attributes):
+                    await self._reseal(path, version.id, key_ids)
+        self._left[prefix] = page.next_after
+        if page.next_after is None:
+            del self._left[prefix]
 
     async def _reseal(self, path: str, version_id: int, key_ids: Collection[str]) -> None:
         for _ in range(TRIES_MAX):

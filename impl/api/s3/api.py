@@ -18,12 +18,14 @@ from impl.api.s3.access import Access, Admitted, Place, public_only
 from impl.api.s3.bucket.bucket_guard import BucketGuard
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.bucket.cross_origin import CrossOrigin
+from impl.api.s3.bucket.properties import charged
 from impl.api.s3.call import Call, query_arguments, xml_answer
 from impl.api.s3.object import locks
 from impl.api.s3.object.object_keys import ObjectKeys
 from impl.api.s3.object.objects import PUT_BYTES_MAX
 from impl.api.s3.operations import Handlers, Row
 from impl.api.s3.routing import operation_of
+from impl.api.s3.website import Websites
 from impl.api.s3.wire import form_upload, lock_headers
 from impl.api.s3.wire.error_answers import answer, error_xml
 from impl.api.s3.wire.errors import AccessDenied, S3Error
@@ -61,7 +63,8 @@ class S3Api:
         self._clock = clock
         self._verifier = verifier or Verifier(KeyRing(), settings.region, settings.simple_keys)
         self._buckets = Buckets(node, clock, settings.region, self._verifier.keys)
-        self._cross_origin = CrossOrigin(self._buckets, settings.domains)
+        self._websites = Websites(self._buckets, settings.website_domains, self._answer)
+        self._cross_origin = CrossOrigin(self._buckets, self._bucket_of)
         self._access = Access(self._buckets, clock, settings.anonymous)
         self._keys = ObjectKeys(encryption or Encryption.without_keys(node), settings.customer_keys_without_tls)
         self._handlers = Handlers(node, self._buckets, clock, settings.part_bytes_min, self._keys)
@@ -72,11 +75,15 @@ class S3Api:
         It must come last.
         """
         operations = {method: Operation(f"s3_{method.lower()}", self.handle) for method in METHODS}
-        owns_host = self._is_bucket if self._settings.domains else None
+        owns_host = self._is_bucket if self._settings.domains or self._settings.website_domains else None
         return (Route(PATTERN, operations, hot_elsewhere=OTHERS, owns_host=owns_host),)
 
     def _is_bucket(self, host: str) -> bool:
-        return bucket_of_host(host, self._settings.domains) is not None
+        return (self._websites.bucket_of(host) or bucket_of_host(host, self._settings.domains)) is not None
+
+    def _bucket_of(self, request: Request) -> str | None:
+        host = request.header(b"host") or ""
+        return self._websites.bucket_of(host) or target(host, request.path, self._settings.domains).bucket
 
     async def handle(self, request: Request) -> Answer:
         """The answer to any request; never raises."""
@@ -124,10 +131,12 @@ class S3Api:
 
     async def _answer(self, request: Request) -> Answer:
         headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in request.headers.items()}
-        about = target(headers.get("host", ""), request.path, self._settings.domains)
         if request.method == "OPTIONS":
             request.operation = "s3_preflight"
-            return await self._cross_origin.preflight(request, about)
+            return await self._cross_origin.preflight(request)
+        if self._settings.website_domains and (site := self._websites.bucket_of(headers.get("host", ""))):
+            return await self._websites.answer(request, site)
+        about = target(headers.get("host", ""), request.path, self._settings.domains)
         arguments = query_arguments(request.query)
         headers = moved_to_query(arguments) | headers
         row = operation_of(request, about, headers, arguments)
@@ -144,10 +153,12 @@ class S3Api:
         row.inputs.check(given, arguments, request.method not in ("GET", "HEAD"))
         if lock_headers.are_in(call.headers):
             locks.check_requested(admitted.call, self._node.quorum_time().earliest_ms)
+        charge = charged(admitted.call)
         try:
-            return await row.serve(self._handlers_for(admitted))(admitted.call)
+            served = await row.serve(self._handlers_for(admitted))(admitted.call)
         except S3Error as error:
             raise admitted.masked(error) from None
+        return Answer(served.status, served.headers + charge, served.body, served.length) if charge else served
 
     def _verified(self, request: Request) -> Verified:
         self._require_keys()

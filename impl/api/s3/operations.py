@@ -15,6 +15,7 @@ from impl.api.s3.access import OF_ANY_KEY, OF_EACH, Place
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.bucket.configuration import Configuration
 from impl.api.s3.bucket.lists import Lists
+from impl.api.s3.bucket.properties import Properties
 from impl.api.s3.bucket.rules import Rules
 from impl.api.s3.call import Call, xml_answer
 from impl.api.s3.object.amendments import Amendments
@@ -25,6 +26,7 @@ from impl.api.s3.object.object_attributes import ObjectAttributes
 from impl.api.s3.object.object_keys import ObjectKeys
 from impl.api.s3.object.objects import Objects
 from impl.api.s3.object.posts import Posts
+from impl.api.s3.select.queries import Queries
 from impl.api.s3.wire import errors, sse, xml
 from impl.api.s3.wire.errors import S3Error
 from impl.api.s3.wishes import (
@@ -45,10 +47,10 @@ from impl.api.s3.wishes import (
     MFA_DELETE,
     NAMESPACES,
     NO_ANNOTATIONS,
+    NO_PAGES,
     OTHER_CHECKSUMS,
     OTHER_PART_CHECKSUMS,
     OWNERSHIP,
-    PAYER,
     RESTORED,
     Inputs,
     Wishes,
@@ -64,6 +66,7 @@ class Handlers:
     def __init__(self, node: ObjectNode, buckets: Buckets, clock: Clock, part_bytes_min: int, keys: ObjectKeys) -> None:
         self.buckets = buckets
         self.configuration = Configuration(node, buckets, clock)
+        self.properties = Properties(self.configuration)
         self.lists = Lists(node)
         self.objects = Objects(node, buckets, keys)
         self.attributes = ObjectAttributes(self.objects)
@@ -72,6 +75,7 @@ class Handlers:
         self.locks = Locks(self.objects, self.amendments)
         self.rules = Rules(self.configuration)
         self.multipart = Multipart(node, buckets, self.objects, clock, part_bytes_min)
+        self.queries = Queries(node, self.objects)
         self.posts = Posts(self.objects)
 
 
@@ -103,7 +107,7 @@ def _row(
 ) -> Row:
     """A row from its texts. An operation needs the permission of its own name, unless it says what it `needs`."""
     method, level, sub_resource = f"{place} ".split(" ")[:3]
-    inputs = Inputs.of(honours, (PAYER, *harmless), refuses)
+    inputs = Inputs.of(honours, harmless, refuses)
     metric = "s3_" + re.sub("(?<!^)(?=[A-Z])", "_", name).lower()
     return Row(name, (method, level, sub_resource), needs or f"s3:{name}", serve, inputs, metric, given)
 
@@ -117,13 +121,24 @@ def _unset(error: type[S3Error]) -> Callable[[Handlers], Handle]:
     return lambda on: unset
 
 
-def _nothing_set(root: str) -> Callable[[Handlers], Handle]:
+def _nothing_set(root: str, content: str = "") -> Callable[[Handlers], Handle]:
     """Reads a configuration that is always empty, which S3 answers with an empty document."""
 
     async def nothing_set(call: Call) -> Answer:
-        return xml_answer(xml.nothing_set(root))
+        return xml_answer(xml.nothing_set(root, content))
 
     return lambda on: nothing_set
+
+
+def _none_of(kind: str, sub_resource: str, root: str) -> tuple[Row, ...]:
+    """The rows that list, read and delete configurations with ids, of a kind that no bucket can have."""
+    name, place = f"{kind}Configuration", f"bucket {sub_resource}"
+    empty, absent = _nothing_set(root, "<IsTruncated>false</IsTruncated>"), _unset(errors.NoSuchConfiguration)
+    return (
+        _row(f"ListBucket{name}s", f"GET {place}", empty, harmless=(NO_PAGES,), needs=f"s3:Get{name}"),
+        _row(f"GetBucket{name}", f"GET {place}", absent, "?id", given="?id", needs=f"s3:Get{name}"),
+        _row(f"DeleteBucket{name}", f"DELETE {place}", absent, "?id", needs=f"s3:Put{name}"),
+    )
 
 
 _STORED: Final = (
@@ -151,6 +166,13 @@ _CORS_RULE: Final = (
     "CORSRule/MaxAgeSeconds"
 )
 _BYPASS: Final = "x-amz-bypass-governance-retention"
+_ROUTE: Final = "RoutingRules/RoutingRule/"
+_WEBSITE: Final = (
+    "IndexDocument/Suffix ErrorDocument/Key RedirectAllRequestsTo/HostName RedirectAllRequestsTo/Protocol "
+    f"{_ROUTE}Condition/HttpErrorCodeReturnedEquals {_ROUTE}Condition/KeyPrefixEquals {_ROUTE}Redirect/HostName "
+    f"{_ROUTE}Redirect/HttpRedirectCode {_ROUTE}Redirect/Protocol {_ROUTE}Redirect/ReplaceKeyPrefixWith "
+    f"{_ROUTE}Redirect/ReplaceKeyWith"
+)
 _DELETED: Final = f"{_BYPASS} Object/Key Object/VersionId Object/ETag Object/LastModifiedTime Object/Size Quiet"
 _PART: Final = (
     "Part/PartNumber Part/ETag Part/ChecksumCRC32 Part/ChecksumCRC32C Part/ChecksumCRC64NVME Part/ChecksumSHA1 "
@@ -237,6 +259,44 @@ ROWS: Final = (
         "PutBucketCors", "PUT bucket cors", lambda on: on.configuration.put_cors, _CORS_RULE, needs="s3:PutBucketCORS"
     ),
     _row("DeleteBucketCors", "DELETE bucket cors", lambda on: on.configuration.delete_cors, needs="s3:PutBucketCORS"),
+    _row(
+        "GetBucketEncryption",
+        "GET bucket encryption",
+        lambda on: on.properties.encryption,
+        needs="s3:GetEncryptionConfiguration",
+    ),
+    _row(
+        "PutBucketEncryption",
+        "PUT bucket encryption",
+        lambda on: on.properties.put_encryption,
+        "Rule/ApplyServerSideEncryptionByDefault/SSEAlgorithm Rule/ApplyServerSideEncryptionByDefault/KMSMasterKeyID "
+        "Rule/BucketKeyEnabled Rule/BlockedEncryptionTypes/EncryptionType",
+        needs="s3:PutEncryptionConfiguration",
+    ),
+    _row(
+        "DeleteBucketEncryption",
+        "DELETE bucket encryption",
+        lambda on: on.properties.delete_encryption,
+        needs="s3:PutEncryptionConfiguration",
+    ),
+    _row("GetBucketWebsite", "GET bucket website", lambda on: on.properties.website),
+    _row("PutBucketWebsite", "PUT bucket website", lambda on: on.properties.put_website, _WEBSITE),
+    _row("DeleteBucketWebsite", "DELETE bucket website", lambda on: on.properties.delete_website),
+    _row("GetBucketRequestPayment", "GET bucket requestPayment", lambda on: on.properties.payer),
+    _row("PutBucketRequestPayment", "PUT bucket requestPayment", lambda on: on.properties.put_payer, "Payer"),
+    _row(
+        "GetBucketAccelerateConfiguration",
+        "GET bucket accelerate",
+        lambda on: on.properties.acceleration,
+        needs="s3:GetAccelerateConfiguration",
+    ),
+    _row(
+        "PutBucketAccelerateConfiguration",
+        "PUT bucket accelerate",
+        lambda on: on.properties.put_acceleration,
+        "Status",
+        needs="s3:PutAccelerateConfiguration",
+    ),
     _row("GetBucketTagging", "GET bucket tagging", lambda on: on.configuration.tagging),
     _row("PutBucketTagging", "PUT bucket tagging", lambda on: on.configuration.put_tagging, _TAGS),
     _row(
@@ -246,6 +306,11 @@ ROWS: Final = (
         needs="s3:PutBucketTagging",
     ),
     # -- configurations that S3 has and this server does not
+    *_none_of("Analytics", "analytics", "ListBucketAnalyticsConfigurationResult"),
+    *_none_of("IntelligentTiering", "intelligent-tiering", "ListBucketIntelligentTieringConfigurationsOutput"),
+    *_none_of("Inventory", "inventory", "ListInventoryConfigurationsResult"),
+    *_none_of("Metrics", "metrics", "ListMetricsConfigurationsResult"),
+    _row("GetBucketAbac", "GET bucket abac", _nothing_set("AbacStatus", "<Status>Disabled</Status>")),
     _row("GetBucketLogging", "GET bucket logging", _nothing_set("BucketLoggingStatus")),
     _row(
         "GetBucketNotificationConfiguration",
@@ -254,24 +319,10 @@ ROWS: Final = (
         needs="s3:GetBucketNotification",
     ),
     _row(
-        "GetBucketAccelerateConfiguration",
-        "GET bucket accelerate",
-        _nothing_set("AccelerateConfiguration"),
-        needs="s3:GetAccelerateConfiguration",
-    ),
-    _row("GetBucketRequestPayment", "GET bucket requestPayment", _nothing_set("RequestPaymentConfiguration")),
-    _row(
         "GetBucketLifecycleConfiguration",
         "GET bucket lifecycle",
         _unset(errors.NoSuchLifecycleConfiguration),
         needs="s3:GetLifecycleConfiguration",
-    ),
-    _row("GetBucketWebsite", "GET bucket website", _unset(errors.NoSuchWebsiteConfiguration)),
-    _row(
-        "GetBucketEncryption",
-        "GET bucket encryption",
-        _unset(errors.ServerSideEncryptionConfigurationNotFound),
-        needs="s3:GetEncryptionConfiguration",
     ),
     _row(
         "GetPublicAccessBlock",
@@ -344,6 +395,15 @@ ROWS: Final = (
         f"?versionId {_ACL}",
         (DISPLAYED,),
         (GRANTS, GRANTS_BY_MAIL),
+    ),
+    _row(
+        "SelectObjectContent",
+        "POST object select",
+        lambda on: on.queries.select,
+        f"body {_KEY} Enabled Start End CompressionType JSON/Type JSON/RecordDelimiter CSV/FileHeaderInfo CSV/Comments "
+        "CSV/RecordDelimiter CSV/FieldDelimiter CSV/QuoteCharacter CSV/QuoteEscapeCharacter CSV/QuoteFields "
+        "CSV/AllowQuotedRecordDelimiter",
+        needs="s3:GetObject",
     ),
     _row("GetObjectTagging", "GET object tagging", lambda on: on.amendments.tags, "?versionId"),
     _row("PutObjectTagging", "PUT object tagging", lambda on: on.amendments.put_tags, f"?versionId {_TAGS}"),

@@ -15,9 +15,9 @@ _AT: Final[dict[Place, tuple[Row, ...]]] = {
     for row in ROWS
 }
 _NOT_OFFERED: Final = frozenset((
-    "abac", "analytics", "annotation", "append", "encryptionConfiguration", "intelligent-tiering", "inventory",
+    "annotation", "append", "encryptionConfiguration",
     "metadataAnnotationTable", "metadataConfiguration", "metadataInventoryTable", "metadataJournalTable",
-    "metadataTable", "metrics", "partNumber", "renameObject", "restore", "select", "session", "torrent",
+    "metadataTable", "partNumber", "renameObject", "restore", "session", "torrent",
 ))  # fmt: skip
 SUB_RESOURCES: Final = _NOT_OFFERED | {sub_resource for _, _, sub_resource in _AT if sub_resource}
 """All arguments that select an operation of S3, whether it is offered here or not."""

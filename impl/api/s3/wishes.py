@@ -40,7 +40,7 @@ def _named(start: str, names: str) -> tuple[str, ...]:
     return tuple(start + name for name in names.split())
 
 
-PAYER: Final = Wishes(("x-amz-request-payer",), "nobody is charged for requests")
+NO_PAGES: Final = Wishes(("?continuation-token",), "the list is always empty")
 MFA: Final = Wishes(("x-amz-mfa",), "MFA delete cannot be switched on")
 LOCK_TOKEN: Final = Wishes(("x-amz-bucket-object-lock-token",), "object lock can be enabled without a token")
 RESTORED: Final = Wishes(
@@ -93,6 +93,7 @@ CHECKSUMS: Final = " ".join(_named("x-amz-checksum-", "crc32 crc32c crc64nvme sh
 EVERYWHERE: Final = frozenset(
     (
         "x-amz-expected-bucket-owner",
+        "x-amz-request-payer",
         "content-md5",
         "x-amz-sdk-checksum-algorithm",
         *CHECKSUMS.split(),

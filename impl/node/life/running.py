@@ -51,7 +51,7 @@ class Running:
         self.replica = Local(common.store, common.parts)
         self.flush: Callable[[], None] = common.tracer.flush
         self.in_use = in_use
-        self.collectors = (*collectors, background)
+        self.collectors: tuple[Collector, ...] = (*collectors, background)
         self.background = background
         self.failed = common.store.failed
         self._tracer = common.tracer

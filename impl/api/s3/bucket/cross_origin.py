@@ -4,29 +4,28 @@ Neither needs credentials. Whether a page may read an answer is independent of w
 pages must be able to read refusals too.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable
 
 from impl.api.http.exchange import Answer, HeaderPairs, Request
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.wire import cors
 from impl.api.s3.wire.errors import CorsForbidden, NoSuchBucket
-from impl.api.s3.wire.names import Target, target
 from impl.errors import AmberioError
 
 
 class CrossOrigin:
-    """The CORS protocol for all buckets. `domains` are those under which host names name buckets."""
+    """The CORS protocol for all buckets. `bucket_of` finds the bucket that a request names, if any."""
 
-    def __init__(self, buckets: Buckets, domains: Iterable[str]) -> None:
+    def __init__(self, buckets: Buckets, bucket_of: Callable[[Request], str | None]) -> None:
         self._buckets = buckets
-        self._domains = tuple(domains)
+        self._bucket_of = bucket_of
 
-    async def preflight(self, request: Request, about: Target) -> Answer:
+    async def preflight(self, request: Request) -> Answer:
         """The answer to OPTIONS. Raises BadRequest, CorsForbidden."""
-        if about.bucket is None:
+        if (name := self._bucket_of(request)) is None:
             raise CorsForbidden("CORSResponse: CORS is not enabled for this bucket.", Method=request.method)
         try:
-            bucket = await self._buckets.require(about.bucket)
+            bucket = await self._buckets.require(name)
         except NoSuchBucket:
             raise CorsForbidden("CORSResponse: Bucket not found", Method=request.method) from None
         names = (b"origin", b"access-control-request-method", b"access-control-request-headers")
@@ -38,7 +37,7 @@ class CrossOrigin:
         if origin is None or request.method == "OPTIONS" or request.refusal is not None:
             return ()
         try:
-            bucket = target(request.header(b"host") or "", request.path, self._domains).bucket
+            bucket = self._bucket_of(request)
             rules = (await self._buckets.require(bucket)).documents.cors if bucket is not None else ()
         except AmberioError:
             return ()  # without rules no page may read the answer; the answer itself reports the error

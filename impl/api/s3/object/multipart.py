@@ -203,6 +203,7 @@ class Multipart:
             head = await self._node.head(call.path)
             versions.check_room(head, len(refs), _with_checksum(write_id, checksum))
         kept = upload_checksums.without_kind(tuple(pair for pair in upload.attributes if pair[0] != _OWNER))
+        kept += upload_checksums.of_parts(upload_checksums.kind_of(upload), parts)
         kept = await self._keys.completed(kept, zip((part.number for part in listed), sizes, strict=True))
         kept = retention.with_default(self._node, call.found, lock_headers.completed(kept))
         written = await self._node.write(

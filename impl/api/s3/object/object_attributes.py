@@ -1,7 +1,4 @@
-"""GetObjectAttributes: the metadata of an object, including the parts that it was uploaded in.
-
-Checksums of single parts are not kept after an upload is complete, so parts are listed with their sizes only.
-"""
+"""GetObjectAttributes: the metadata of an object, including the parts that it was uploaded in."""
 
 from typing import Final
 
@@ -11,7 +8,7 @@ from impl.api.s3.bucket import listing
 from impl.api.s3.call import Call, http_time, xml_answer
 from impl.api.s3.object.object_keys import revealed
 from impl.api.s3.object.objects import Objects
-from impl.api.s3.wire import metadata, shapes, xml
+from impl.api.s3.wire import metadata, shapes, upload_checksums, xml
 from impl.api.s3.wire.checksums import ChecksumType
 from impl.api.s3.wire.errors import InvalidArgument, InvalidRequest
 from impl.model import Head
@@ -81,4 +78,6 @@ def _parts(head: Head, marker: int, most: int) -> shapes.AttributeParts | None:
     if checksum is not None and checksum.type is ChecksumType.COMPOSITE:
         listed = list(enumerate(sizes[marker : marker + most], marker + 1))
     following = listed[-1][0] if listed and listed[-1][0] < len(sizes) else None
-    return shapes.AttributeParts(len(sizes), marker, most, listed, following)
+    return shapes.AttributeParts(
+        len(sizes), marker, most, listed, following, upload_checksums.parts_in(head.attributes)
+    )

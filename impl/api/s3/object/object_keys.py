@@ -12,7 +12,7 @@ from impl.api.http.exchange import HeaderPairs
 from impl.api.s3.call import Call, write_id_of
 from impl.api.s3.wire import sse
 from impl.api.s3.wire.errors import AccessDenied, InvalidArgument, InvalidRequest
-from impl.model import OF_ENCRYPTION, Attributes, Head, Stored
+from impl.model import ENVELOPE, STORED_BYTES, Attributes, Head, Stored
 
 _CHECKSUMS: Final = "x-amz-checksum-"
 
@@ -66,7 +66,7 @@ class ObjectKeys:
         """The attributes of an upload as its object has them, given the numbers and sizes of its parts."""
         if (envelope := envelope_of(attributes)) is None:
             return attributes
-        others = (pair for pair in attributes if pair[0] not in OF_ENCRYPTION)
+        others = (pair for pair in attributes if pair[0] not in (ENVELOPE, STORED_BYTES))
         return (*others, *await self.encryption.attributes(envelope, parts))
 
     def _customer_key(self, call: Call, names: tuple[str, ...]) -> bytes | None:

@@ -24,7 +24,7 @@ from impl.api.s3.call import (
 )
 from impl.api.s3.object import state_headers
 from impl.api.s3.object.object_keys import ObjectKeys, covering_encryption, encryption_headers, revealed
-from impl.api.s3.wire import lock_headers, metadata, shapes, sse, xml
+from impl.api.s3.wire import lock_headers, metadata, shapes, sse, upload_checksums, xml
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, Checksum, Declared, algorithm_named
 from impl.api.s3.wire.errors import (
@@ -179,6 +179,7 @@ class Objects:
         content_headers |= state_headers.of_read(call, head)
         if parts:
             content_headers["x-amz-mp-parts-count"] = str(parts)
+            content_headers.update(_checksum_of_part(call, head))
         if span is not None:
             content_headers["Content-Range"] = f"bytes {start}-{end - 1}/{head.size_bytes}"
         return await self._content(call, head, key, (*about, *content_headers.items()), span)
@@ -370,6 +371,12 @@ def _part(call: Call, head: Head) -> tuple[Span | None, int]:
     start = sum(sizes[: number - 1])
     end = start + sizes[number - 1]
     return ((start, end) if end > start else None), len(sizes)
+
+
+def _checksum_of_part(call: Call, head: Head) -> HeaderPairs:
+    if call.headers.get("x-amz-checksum-mode", "").upper() != "ENABLED":
+        return ()
+    return metadata.of_checksum(upload_checksums.parts_in(head.attributes).get(int(call.arguments["partNumber"])))
 
 
 def _titled(name: str) -> str:

@@ -32,7 +32,7 @@ class Posts:
         attributes = (*attributes, *metadata.of_checksum(body.checksum))
         written = await self._objects.write(call, stored, metadata.content_type(call.headers), attributes, NO_CONDITION)
         about = versions.headers_of_write(call.found, written) + encryption_headers(call, call.data_key)
-        return _answer(call, written.etag or "", about)
+        return _answer(call, written.etag or "", about + metadata.of_checksum(body.checksum))
 
 
 def _answer(call: Call, etag: str, about: HeaderPairs) -> Answer:

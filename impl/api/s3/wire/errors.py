@@ -179,6 +179,12 @@ class InvalidPolicyDocument(S3Error):
     remedy = "Make the fields of the form fit its policy, or change the policy."
 
 
+class InvalidQuery(S3Error):
+    code, status = "InvalidQuery", 400
+    message = "The SQL expression is not valid, does not fit the object, or exceeds a limit."
+    remedy = "Correct what the message names ([queries](select.md))."
+
+
 class InvalidRange(S3Error):
     code, status, message = "InvalidRange", 416, "The requested range is not satisfiable"
     remedy = "Ask for bytes that the object has."
@@ -274,6 +280,11 @@ class NoSuchCORSConfiguration(S3Error):
     remedy = "None is needed: the bucket allows no other origins."
 
 
+class NoSuchConfiguration(S3Error):
+    code, status, message = "NoSuchConfiguration", 404, "The specified configuration does not exist."
+    remedy = "None is needed: no bucket has analytics, inventories, request metrics or intelligent tiering here."
+
+
 class NoSuchKey(S3Error):
     code, status, message = "NoSuchKey", 404, "The specified key does not exist."
     remedy = "Check the key; it may have been deleted."
@@ -319,7 +330,7 @@ class NoSuchVersion(S3Error):
 class NoSuchWebsiteConfiguration(S3Error):
     code, status = "NoSuchWebsiteConfiguration", 404
     message = "The specified bucket does not have a website configuration"
-    remedy = "None is needed: no bucket has one here."
+    remedy = "Give the bucket one ([websites](website.md))."
 
 
 class NotImplementedByS3(S3Error):

@@ -21,7 +21,7 @@ from impl.api.s3.wire.errors import (
 )
 from impl.api.s3.wire.shapes import CannedAcl, Tag
 from impl.api.s3.wire.tags import tags_of_header
-from impl.model import OF_ENCRYPTION, STATE_START, Attributes
+from impl.model import STATE_START, Attributes
 
 CONTENT_TYPE_DEFAULT: Final = "binary/octet-stream"
 USER_METADATA_BYTES_MAX: Final = 2048
@@ -48,7 +48,7 @@ _CANNED_ACLS: Final = {
 """All objects belong to the bucket's owner, so an ACL that grants access to that owner is the same as private."""
 _TAGGING: Final = "x-amz-tagging"
 _PART_SIZES: Final = "part-sizes"
-_NOT_SHOWN: Final = frozenset({_PART_SIZES, _ACL, _TAGGING, *OF_ENCRYPTION})
+_NOT_SHOWN: Final = frozenset({_PART_SIZES, _ACL, _TAGGING})
 CHECKSUM_TYPE: Final = "x-amz-checksum-type"
 TAGGING_COUNT: Final = "x-amz-tagging-count"
 _TAGGING_DIRECTIVE: Final = "x-amz-tagging-directive"
@@ -181,7 +181,7 @@ def part_sizes(attributes: Attributes) -> list[int]:
 
 def without_checksum(attributes: Attributes) -> Attributes:
     """The attributes that a copy inherits: all but checksums, part sizes, the envelope, the ACL and the state."""
-    gone = {CHECKSUM_TYPE, _PART_SIZES, _ACL, *OF_ENCRYPTION, *(algorithm.header for algorithm in Algorithm)}
+    gone = {CHECKSUM_TYPE, _PART_SIZES, _ACL, *(algorithm.header for algorithm in Algorithm)}
     return tuple(pair for pair in attributes if pair[0] not in gone and pair[0][0] != STATE_START)
 
 

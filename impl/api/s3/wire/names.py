@@ -115,12 +115,17 @@ def target(host: str, path: str, host_suffixes: Iterable[str]) -> Target:
     return Target(bucket, check_key(decode_path(rest)) if rest else None)
 
 
+def host_name(host: str) -> str:
+    """A Host header in lower case, without its port."""
+    return _PORT.sub("", host).lower().removesuffix(".")
+
+
 def bucket_of_host(host: str, host_suffixes: Iterable[str]) -> str | None:
     """The bucket that a Host header names, or None for another host or a bare suffix.
 
     `host_suffixes` are lower-case host names without a port or leading dot. If several match, the longest applies.
     """
-    name = _PORT.sub("", host).lower().removesuffix(".")
+    name = host_name(host)
     fitting = [suffix for suffix in host_suffixes if name == suffix or name.endswith("." + suffix)]
     if not fitting:
         return None

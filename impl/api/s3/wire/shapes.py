@@ -222,6 +222,7 @@ class AttributeParts(msgspec.Struct, frozen=True):
     max_parts: int
     parts: list[tuple[int, int]]
     next_part_number_marker: int | None = None
+    checksums: dict[int, Checksum] = {}
 
 
 class ObjectAttributes(msgspec.Struct, frozen=True):

@@ -10,13 +10,16 @@ from typing import Final
 
 import msgspec
 
-from impl.api.s3.wire import checksums
+from impl.api.s3.wire import checksums, metadata
 from impl.api.s3.wire.checksums import Algorithm, Checksum, ChecksumType, Declared
 from impl.api.s3.wire.errors import BadDigest, InvalidPart, InvalidRequest
 from impl.api.s3.wire.shapes import CompletePart
-from impl.model import Attributes, Head
+from impl.model import STATE_START, Attributes, Head
 
 _KIND: Final = "upload-checksum"
+_OF_PARTS: Final = STATE_START + "part-checksums"
+OF_PARTS_BYTES_MAX: Final = 16 * 1024
+"""The most that the checksums of parts may add to a head, which every list reads: 1,820 of CRC32, 364 of SHA256."""
 _TYPE: Final = "x-amz-checksum-type"
 
 
@@ -106,6 +109,22 @@ def whole(
     if expected:
         _check(checksums.read_value(expected[0], headers[expected[0].header], of_upload=True), kind, made, parts)
     return made
+
+
+def of_parts(kind: Kind, parts: Sequence[Head]) -> Attributes:
+    """The attribute with which an object keeps the checksums that its composite one was made of, if they fit."""
+    if kind.type is not ChecksumType.COMPOSITE:
+        return ()
+    joined = " ".join(known_of(part)[kind.algorithm].value for part in parts)
+    return ((_OF_PARTS, joined),) if len(joined) <= OF_PARTS_BYTES_MAX else ()
+
+
+def parts_in(attributes: Attributes) -> dict[int, Checksum]:
+    """The checksums that an object has kept of its parts, counted from 1."""
+    if (of_all := metadata.checksum_in(attributes)) is None:
+        return {}
+    values = dict(attributes).get(_OF_PARTS, "").split()
+    return {number: msgspec.structs.replace(of_all, value=value) for number, value in enumerate(values, 1)}
 
 
 def _require_checksums(kind: Kind, listed: Sequence[CompletePart]) -> None:

@@ -178,7 +178,10 @@ def object_attributes(attributes: ObjectAttributes) -> bytes:
 
 def _attribute_parts(parts: AttributeParts) -> str:
     following = parts.next_part_number_marker
-    listed = (f"<Part><PartNumber>{number}</PartNumber><Size>{size}</Size></Part>" for number, size in parts.parts)
+    listed = (
+        f"<Part><PartNumber>{number}</PartNumber><Size>{size}</Size>{_checksum(parts.checksums.get(number))}</Part>"
+        for number, size in parts.parts
+    )
     return (
         f"<ObjectParts>{_flag('IsTruncated', following is not None)}<MaxParts>{parts.max_parts}</MaxParts>"
         f"{'' if following is None else f'<NextPartNumberMarker>{following}</NextPartNumberMarker>'}"
@@ -242,9 +245,9 @@ def tagging(tags: Iterable[Tag]) -> bytes:
     return _document("Tagging", f"<TagSet>{inner}</TagSet>")
 
 
-def nothing_set(root: str) -> bytes:
+def nothing_set(root: str, content: str) -> bytes:
     """The document for a configuration that is not set, with its default content."""
-    return _document(root, "<Payer>BucketOwner</Payer>" if root == "RequestPaymentConfiguration" else "")
+    return _document(root, content)
 
 
 def policy_status(is_public: bool) -> bytes:

@@ -1,0 +1,135 @@
+"""The website endpoint: serves a bucket to browsers, with index documents, error pages and redirects.
+
+Each page is read by an anonymous GetObject, so a website shows exactly what the S3 API would show to anyone.
+"""
+
+from collections.abc import AsyncGenerator, Sequence
+from html import escape
+from typing import Final
+from urllib.parse import quote
+
+from impl.api.http.exchange import Answer, Handler, Request
+from impl.api.s3.bucket.buckets import Buckets
+from impl.api.s3.wire import error_answers
+from impl.api.s3.wire.errors import AccessDenied, MethodNotAllowed, NoSuchKey, NoSuchWebsiteConfiguration
+from impl.api.s3.wire.names import bucket_of_host, check_bucket_name, decode_path, host_name
+from impl.errors import AmberioError
+from impl.rules.website import Page, WebsiteConfiguration
+
+_FOR_POLICIES: Final = (b"referer", b"user-agent")
+_FOR_CACHES: Final = (
+    b"if-match",
+    b"if-none-match",
+    b"if-modified-since",
+    b"if-unmodified-since",
+    b"if-range",
+    b"range",
+)
+_REDIRECT: Final = "x-amz-website-redirect-location"
+
+
+class Websites:
+    """The websites below `domains`. `s3` answers an S3 request, or raises its error."""
+
+    def __init__(self, buckets: Buckets, domains: Sequence[str], s3: Handler) -> None:
+        self._buckets = buckets
+        self._domains = domains
+        self._s3 = s3
+
+    def bucket_of(self, host: str) -> str | None:
+        """The bucket whose website is at this host: `BUCKET.DOMAIN`, or the bucket that is named like a domain."""
+        return name if (name := host_name(host)) in self._domains else bucket_of_host(host, self._domains)
+
+    async def answer(self, request: Request, bucket: str) -> Answer:
+        """The answer to a browser; errors are HTML."""
+        request.operation = "s3_website"
+        try:
+            if request.method not in ("GET", "HEAD"):
+                raise MethodNotAllowed(headers=(("allow", "GET, HEAD"),))
+            website = (await self._buckets.require(check_bucket_name(bucket))).documents.website
+            if website is None:
+                raise NoSuchWebsiteConfiguration(BucketName=bucket)
+            return await _Visit(request, bucket, website, self._s3).answer()
+        except AmberioError as error:
+            return _error_page(request, error)
+
+
+class _Visit:
+    """One request to a website."""
+
+    def __init__(self, request: Request, bucket: str, website: WebsiteConfiguration, s3: Handler) -> None:
+        self._request = request
+        self._bucket = bucket
+        self._website = website
+        self._s3 = s3
+        scheme, host = "https" if request.is_tls else "http", request.header(b"host") or ""
+        self._page = Page(scheme, host, decode_path(request.path[1:]))
+
+    async def answer(self) -> Answer:
+        if (redirect := self._by_rule(None)) is not None:
+            return redirect
+        try:
+            return await self._document()
+        except AmberioError as error:
+            failure = error_answers.answer(error)
+            self._request.error_code = failure.code
+            if (instead := self._by_rule(failure.status) or await self._error_document(failure.status)) is None:
+                raise
+            return instead
+
+    def _by_rule(self, error_status: int | None) -> Answer | None:
+        if (found := self._website.redirect(self._page, error_status)) is None:
+            return None
+        (status, url), query = found, self._request.query
+        return _redirect(status, f"{url}?{query}" if query and "?" not in url else url)
+
+    async def _document(self) -> Answer:
+        assert self._website.index_document is not None, "or all requests are redirected"
+        key, index = self._page.key, self._website.index_document.suffix
+        is_folder = not key or key.endswith("/")
+        try:
+            found = await self._get(key + index if is_folder else key, self._request.method, _FOR_CACHES)
+        except (NoSuchKey, AccessDenied):
+            # a location that begins with two slashes would name another host
+            if is_folder or key.startswith("/") or await self._if_public(f"{key}/{index}", "HEAD") is None:
+                raise
+            return _redirect(302, f"/{quote(key)}/")
+        if (location := dict(found.headers).get(_REDIRECT)) is None:
+            return found
+        if isinstance(found.body, AsyncGenerator):
+            await found.body.aclose()
+        return _redirect(301, location)
+
+    async def _error_document(self, status: int) -> Answer | None:
+        if self._website.error_document is None or status not in (400, 403, 404):
+            return None
+        found = await self._if_public(self._website.error_document.key, self._request.method)
+        return None if found is None else Answer(status, found.headers, found.body, found.length)
+
+    async def _if_public(self, key: str, method: str) -> Answer | None:
+        try:
+            return await self._get(key, method, ())
+        except (NoSuchKey, AccessDenied):
+            return None
+
+    async def _get(self, key: str, method: str, passed: tuple[bytes, ...]) -> Answer:
+        visit = self._request
+        headers = {name: visit.headers[name] for name in (*_FOR_POLICIES, *passed) if name in visit.headers}
+        request = Request(method, f"/{self._bucket}/{quote(key)}", "", headers, visit.request_id)
+        request.source_ip, request.is_tls = visit.source_ip, visit.is_tls
+        return await self._s3(request)
+
+
+def _redirect(status: int, location: str) -> Answer:
+    return Answer(status, (("Location", location),))
+
+
+def _error_page(request: Request, error: AmberioError) -> Answer:
+    failure = error_answers.answer(error)
+    request.error_code = failure.code
+    facts = (("Code", failure.code), ("Message", failure.message), *failure.details, ("RequestId", request.request_id))
+    items = "".join(f"<li>{name}: {escape(value)}</li>\n" for name, value in facts)
+    title = f"{failure.status} {failure.code}"
+    page = f"<!DOCTYPE html>\n<title>{title}</title>\n<h1>{title}</h1>\n<ul>\n{items}</ul>\n".encode()
+    headers = (("Content-Type", "text/html; charset=utf-8"), ("x-amz-error-code", failure.code), *failure.headers)
+    return Answer(failure.status, headers, page, len(page))
