@@ -23,7 +23,7 @@ from prometheus_client.registry import Collector
 
 from impl import metrics
 from impl.doors import Clock
-from impl.model import SYSTEM_START, Head, Register
+from impl.model import UPLOAD_PARTS_START, Head, Register
 from impl.node.request.lister import Lister
 from impl.node.topology import Topology
 from impl.node.upkeep.garbage_collector import of_uploads
@@ -137,7 +137,7 @@ class Evictor(Collector):
             after = page.next_after
             unreadable |= {self._locate(row.path)[0] for row in page.rotten}
             for path, slot, register in page.registers:
-                if register.head is None or path.startswith(SYSTEM_START):
+                if register.head is None or path.startswith(UPLOAD_PARTS_START):
                     continue
                 may_go = may_evict(register)
                 current = {(slot, ref.digest) for ref in register.head.parts}

@@ -39,7 +39,7 @@ from impl.errors import (
     NotReady,
     RegisterLost,
 )
-from impl.model import NULL_VERSION, SYSTEM_START, VIRGIN, Head, PartRef, Register
+from impl.model import NULL_VERSION, UPLOAD_PARTS_START, VIRGIN, Head, PartRef, Register
 from impl.node.request.uploads import Source, Uploads
 from impl.node.topology import Locate
 from impl.protocol.read_leases import LEASED
@@ -56,7 +56,7 @@ log = structlog.get_logger(__name__)
 
 def names_parts(path: str, head: Head | None) -> bool:
     """Does a head refer to parts that its own replicas must have?"""
-    if head is None or path.startswith(SYSTEM_START):
+    if head is None or path.startswith(UPLOAD_PARTS_START):
         return False
     return bool(head.parts) or any(version.parts for version in head.older)
 

@@ -41,7 +41,7 @@ from prometheus_client.registry import Collector
 from impl import metrics
 from impl.doors import Clock
 from impl.errors import AmberioError
-from impl.model import SYSTEM_START, UPLOAD_PARTS_START, UPLOADS_START, PartRef
+from impl.model import UPLOAD_PARTS_START, UPLOADS_START, PartRef
 from impl.node.request.lister import Lister
 from impl.node.request.uploads import Uploads
 from impl.node.topology import Topology
@@ -187,7 +187,7 @@ class GarbageCollector(Collector):
             after = page.next_after
             self._unreadable |= slots & {self._locate(row.path)[0] for row in page.rotten}
             for path, slot, register in page.registers:
-                if slot not in slots or path.startswith(SYSTEM_START) or register.head is None:
+                if slot not in slots or path.startswith(UPLOAD_PARTS_START) or register.head is None:
                     continue
                 may_be_evicted = self._evicts and may_evict(register)
                 for version in named_by(register.head):

@@ -61,7 +61,7 @@ def audit(
             if evicts and is_behind and head.version == NULL_VERSION:
                 needed = {ref.digest for version in head.older for ref in version.parts}
             lacking = sorted(needed - stored[node].keys() - in_archive)
-            if lacking and not path.startswith(SYSTEM_START):
+            if lacking and not path.startswith(UPLOAD_PARTS_START):
                 problems.append(f"{node} has accepted a head of {path} and not its part {lacking[0][:12]}")
     for path, digest, slot in _uploading(heads, len(table), write_quorum):
         holders = [node for node in table[slot] if digest in stored[node]]

@@ -12,7 +12,7 @@ import apsw
 
 from impl.background import BackgroundTask
 from impl.cluster.marks import Marks
-from impl.model import SYSTEM_START, Register
+from impl.model import UPLOAD_PARTS_START, Register
 from impl.node.life.running import Running
 from impl.storage import database
 from impl.storage.digests import counted
@@ -103,7 +103,7 @@ class Inside:
         uses: dict[Part, list[Use]] = {}
         rows = self.rows if slot is None else [row for store in self._all for row in _rows(store, slot)]
         for path, at, register in rows:
-            if register is None or register.head is None or path.startswith(SYSTEM_START):
+            if register is None or register.head is None or path.startswith(UPLOAD_PARTS_START):
                 continue
             head = register.head
             is_archived = not head.version and register.is_settled and register.archived >= head.generation
