@@ -30,6 +30,7 @@ nav:
       - Run three nodes: cluster.md
       - Connect an S3 client: clients.md
       - Manage access: access.md
+      - Manage users and tenants: iam.md
       - Encrypt objects: encryption.md
       - Host a website: website.md
       - Query an object: select.md
@@ -50,6 +51,7 @@ nav:
       - Contribute: contributing.md
   - Reference:
       - Configuration: configuration.md
+      - IAM and STS actions: iam-actions.md
       - S3 operations: s3.md
       - Smaller differences from S3: s3-notes.md
       - Native and internal APIs: native-api.md

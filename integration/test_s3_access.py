@@ -163,12 +163,5 @@ def test_acls_say_what_is_so_and_refuse_what_cannot_be(nodes: S3Nodes, s3: Any, 
         access = s3.get_bucket_acl(Bucket=bucket)
         s3.put_bucket_acl(Bucket=bucket, AccessControlPolicy={"Owner": access["Owner"], "Grants": access["Grants"][:1]})
         assert len(client.get_bucket_acl(Bucket=bucket)["Grants"]) == 1
-    for acl in ("public-read-write", "authenticated-read"):
-        with refused("AccessControlListNotSupported", 400):
-            s3.put_bucket_acl(Bucket=bucket, ACL=acl)
-        with refused("AccessControlListNotSupported", 400):
-            s3.put_object(Bucket=bucket, Key="k", Body=b"", ACL=acl)
-    with refused("AccessControlListNotSupported", 400):
-        s3.put_bucket_acl(Bucket=bucket, GrantWrite="uri=http://acs.amazonaws.com/groups/global/AllUsers")
     s3.create_bucket(Bucket=f"{bucket}-open", ACL="public-read")
     assert nodes.ask("n1", "GET", f"/{bucket}-open").status == 200

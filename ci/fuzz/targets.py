@@ -13,7 +13,7 @@ from impl.access import policy
 from impl.access.auth import Payload, PayloadKind
 from impl.access.policy import AccessRequest
 from impl.access.policy_conditions import RequestProperties, context
-from impl.access.tests.auth_rig import KEY, NOW_S, SECRET, Sent, joined, presign, sign_in_header, verifier
+from impl.access.tests.auth_rig import KEY, NOW_S, SECRET, Sent, at_once, joined, presign, sign_in_header, verifier
 from impl.api import conditions
 from impl.api.s3.bucket import listing
 from impl.api.s3.call import bare_names, query_arguments
@@ -25,7 +25,6 @@ from impl.api.s3.wire.chunked import decoder_for
 from impl.api.s3.wire.forms import FormReader
 from impl.api.s3.wire.forms_policy import check_policy, read_policy, verify_form
 from impl.api.s3.wire.names import copy_source, target
-from impl.api.s3.wire.shapes import CannedAcl
 from impl.errors import AmberioError
 from impl.model import Head
 
@@ -110,7 +109,7 @@ _DOCUMENTS: Final[Sequence[Callable[[bytes], object]]] = (
     lambda body: xml_requests.tagging(body, 10),
     lambda body: cors.check_rules(xml_requests.cors_configuration(body)),
     xml_requests.create_bucket_configuration,
-    lambda body: xml_requests.access_control_policy(body, "me"),
+    xml_requests.access_control_policy,
 )
 
 
@@ -164,19 +163,19 @@ def _form(fuzzed: bytes) -> None:
     assert form is not None, "a form that ended has a file"
     if "policy" in form.fields:
         check_policy(read_policy(form.fields["policy"]), form.fields, "bucket", NOW_S)
-    verify_form(_VERIFIER, form, "bucket", NOW_S)
+    at_once(verify_form(_VERIFIER, form, "bucket", NOW_S))
 
 
-_CONTEXT: Final = context(RequestProperties("192.0.2.1", True, int(NOW_S), {}, {}, "alice", "REST-HEADER"))
+_CONTEXT: Final = context(RequestProperties("192.0.2.1", True, int(NOW_S), {}, {}, "REST-HEADER"))
 
 
 def _policy(fuzzed: bytes) -> None:
     read = policy.parse(fuzzed, "bucket")
-    policy.is_public(read)
+    assert read.is_public in (True, False)
     for action, resource in (("s3:GetObject", "arn:aws:s3:::bucket/k"), ("s3:ListBucket", "arn:aws:s3:::bucket")):
         for names in (frozenset(), frozenset({KEY, "arn:aws:iam:::user/alice"})):
             request = AccessRequest(action, resource, names, _CONTEXT)
-            policy.is_allowed(request, is_owner=False, policy=read, acl=CannedAcl.PRIVATE)
+            read.decide(request)
 
 
 # -- what to begin with

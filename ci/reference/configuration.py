@@ -38,6 +38,10 @@ MEANINGS: Final = {
         "customer_keys_without_tls": "accept SSE-C keys over plain HTTP, as behind a proxy that ends TLS",
         "part_bytes_min": "the minimum size of each part of a multipart upload but the last; AWS has 5 MiB",
     },
+    "access": {
+        "trusted_proxies": "addresses or networks whose `X-Forwarded-For` and `X-Forwarded-Proto` are believed",
+        "oidc_issuers": "the URLs that accounts may register as [OpenID Connect providers](iam.md#sessions)",
+    },
     "native": {"anonymous": "anyone may do anything through the native API"},
     "grpc": {
         "enabled": "serve [gRPC](grpc.md) on the ports for clients; with access keys, it needs `s3.simple_keys`",

@@ -10,6 +10,7 @@ import checker.exit_codes
 import tracegen.exit_codes
 from impl import errors
 from impl.access import errors as access_errors
+from impl.access.iam import errors as iam_errors
 from impl.api.iceberg import errors as iceberg_errors
 from impl.api.s3.wire import auth_errors
 from impl.api.s3.wire import errors as s3_errors
@@ -41,6 +42,11 @@ _NATIVE: Final = """
 The body has the code, a message and the request's id: `{"error": {"code": …, "message": …, "request_id": …}}`. S3 has
 other codes for the same errors.
 """
+_IAM: Final = """
+## IAM and STS
+
+Beside these, the errors of S3 for signatures, denials and an unavailable cluster.
+"""
 _ICEBERG: Final = """
 ## Iceberg catalog
 
@@ -58,6 +64,8 @@ def document() -> str:
     """The page."""
     lines = [_BEGIN, _S3.lstrip(), *_table(("code", "status", "cause", "what to do"), _of_s3())]
     lines += [_NATIVE, *_table(("code", "status", "in S3", "cause", "what to do"), _of_the_native_api())]
+    of_iam = [(f"`{kind.code}`", str(kind.status), *_why(kind)) for kind in _defined_in(iam_errors)]
+    lines += [_IAM, *_table(("code", "status", "cause", "what to do"), of_iam)]
     lines += [_ICEBERG, *_table(("type", "status", "cause", "what to do"), _of_iceberg()), _EXIT]
     lines += _table(("command", "0", "1", "2"), _of_commands())
     return "\n".join(lines) + "\n"

@@ -32,17 +32,6 @@ _OBJECTS: Final = """
 ON_BUCKETS: Final = frozenset(f"s3:{name}" for name in _BUCKETS.split())
 ON_OBJECTS: Final = frozenset(f"s3:{name}" for name in _OBJECTS.split())
 
-PUBLIC_READS: Final = frozenset(
-    {
-        "s3:GetObject",
-        "s3:GetObjectVersion",
-        "s3:ListBucket",
-        "s3:ListBucketMultipartUploads",
-        "s3:ListBucketVersions",
-    }
-)
-"""What the canned ACL public-read lets everyone do: list a bucket, or read an object."""
-
 OWNERS_ALWAYS: Final = frozenset({"s3:GetBucketPolicy", "s3:PutBucketPolicy", "s3:DeleteBucketPolicy"})
 """Actions that no policy can deny to the bucket's owner, or a policy could lock its bucket for ever."""
 
@@ -56,6 +45,8 @@ _OF_VERSIONS: Final = {
     "s3:DeleteObjectTagging": "s3:DeleteObjectVersionTagging",
     "s3:GetObjectAttributes": "s3:GetObjectVersionAttributes",
 }
+ON_STORED: Final = frozenset(action for pair in _OF_VERSIONS.items() if pair[0] != "s3:DeleteObject" for action in pair)
+"""The actions for which the ACL and the tags of the stored object can count."""
 
 
 def action_on(action: str, version_id: str | None) -> str:

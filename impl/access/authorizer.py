@@ -1,36 +1,87 @@
-"""Decides whether a client may do something in a bucket. The complete rules:
+"""Prepares requests for the evaluator: `Authorizer` those in a bucket, `require` all others. It adds these rules:
 
-1. Keys with `root: true` may do everything, and so may everybody if the configuration sets `s3.anonymous`.
-2. A bucket belongs to the account whose key created it, with everything in it, whoever wrote that. A bucket created
-   anonymously belongs to root alone. All keys with the same name are one account.
-3. What the bucket's policy denies is denied to its owner too, except for the policy itself: the owner can always read,
-   replace and delete it, so that no bucket is locked for ever.
-4. Owners may do everything that is not denied. Everybody else, known or not, may do what the policy allows. The ACL
-   public-read also lets them list a bucket, or read an object or one of its versions.
-5. Every key may create buckets, and list those that it owns.
-
-A policy's principal selects a key by its access key id, or all keys of an account by its name,
-`arn:aws:iam:::user/<name>` or its canonical user id.
+1. Keys with `root: true` may do everything, and so may everybody in S3 if the configuration sets `s3.anonymous`.
+2. A bucket belongs to the account that created it, with everything in it, whoever wrote that. A bucket created
+   anonymously belongs to root alone.
+3. What the bucket's policy denies is denied to its owner too, except for the policy itself: the account's own keys can
+   always read, replace and delete it, so that no bucket is locked for ever.
+4. ACLs count unless the bucket's ownership controls disable them; public ones, unless public access is blocked.
+5. The cluster itself, which `admin:` actions are about, belongs to the accounts that have only root keys.
 """
 
-from functools import cached_property
+from collections.abc import Iterable, Mapping
 from typing import Final
 
-from impl.access.actions import OWNERS_ALWAYS
-from impl.access.bucket import Bucket, CannedAcl
-from impl.access.credentials import Identity, canonical_user_id
-from impl.access.errors import AccessDenied, InvalidRequest
-from impl.access.policy import AccessRequest, is_allowed, parse, resource_of
-from impl.access.policy_conditions import VALUE_CHARS_MAX, Condition, Context, RequestProperties, context
+import msgspec
 
-_USER_ARN: Final = "arn:aws:iam:::user/"
+from impl.access.acl import ALL_USERS, BY_BUCKET, BY_OBJECT, FULL_CONTROL, PRIVATE, Acl, Grant
+from impl.access.actions import ON_STORED, OWNERS_ALWAYS
+from impl.access.arns import account_id, canonical_user_id, resource_of
+from impl.access.bucket import Bucket, Tag
+from impl.access.credentials import Identity
+from impl.access.denials import Denied
+from impl.access.errors import AccessDenied, InvalidRequest
+from impl.access.evaluator import Protection, Verdict, evaluate
+from impl.access.policy import AccessRequest, Decision, Policy, or_deny_all, parse
+from impl.access.policy.conditions import VALUE_CHARS_MAX, Condition
+from impl.access.policy.statements import SILENT
+from impl.access.policy_conditions import EXISTING_TAG, REQUESTED_TAG, Context, RequestProperties, context, of_tags
+from impl.access.principal import Principal
+
 _NOTHING_KNOWN: Final[Context] = {}
+
+
+class StoredObject(msgspec.Struct, frozen=True):
+    """What access can depend on in an object, or in one of its versions."""
+
+    acl: Acl = PRIVATE
+    tags: Mapping[str, str] = {}
+
+
+NEW_OBJECT: Final = StoredObject()
+"""The object that a request is about to write."""
 
 
 def check_owner(header: str, expected: str | None, owner: str) -> None:
     """Raises AccessDenied if the client expects, by this header, that the bucket has another owner."""
-    if expected is not None and expected not in (owner, canonical_user_id(owner)):
+    if expected is not None and expected not in (owner, canonical_user_id(owner), account_id(owner)):
         raise AccessDenied(f"Access Denied: {header} is {expected[:128]}, who is not the owner")
+
+
+def context_of(principal: Principal, owner: str, properties: RequestProperties) -> Context:
+    """The values of all condition keys, for a request about something that belongs to the account `owner`."""
+    owner_id = account_id(owner)
+    return {**context(properties), "aws:resourceaccount": owner_id, "s3:resourceaccount": owner_id, **principal.context}
+
+
+def request_of(principal: Principal, action: str, resource: str, known: Context) -> AccessRequest:
+    """A caller's request for the evaluator."""
+    return AccessRequest(action, resource, principal.names, known, account_names=principal.account_names)
+
+
+def is_own(principal: Principal, action: str) -> bool:
+    """Whether an action outside any bucket concerns the caller's own account."""
+    return principal.is_operator if action.lower().startswith("admin:") else bool(principal.account)
+
+
+def decide(identity: Identity, action: str, resource: str, properties: RequestProperties) -> Verdict:
+    """Decide a request about the caller's account or about the cluster, neither of which has a policy of its own."""
+    principal = identity.principal
+    request = request_of(principal, action, resource, context_of(principal, identity.owner, properties))
+    return evaluate(principal, request, Protection(is_own(principal, action)))
+
+
+def require(identity: Identity, action: str, resource: str, properties: RequestProperties) -> None:
+    """Raises AccessDenied unless `decide` allows the request."""
+    if not (verdict := decide(identity, action, resource, properties)):
+        raise not_authorized(identity.principal, identity.owner, verdict)
+
+
+def not_authorized(principal: Principal, owner: str, verdict: Verdict) -> Denied:
+    """A refusal that names caller, action and resource, in AWS's words."""
+    request = verdict.request
+    text = f"User: {principal.arn} is not authorized to perform: {request.action} on resource: {request.resource}"
+    return Denied(principal, owner, verdict, text)
 
 
 class Authorizer:
@@ -39,58 +90,105 @@ class Authorizer:
     def __init__(self, identity: Identity, bucket: Bucket, properties: RequestProperties, may_all: bool) -> None:
         self.bucket = bucket
         self.may_all = may_all
-        self._identity = identity
+        self._principal = identity.principal
         self._properties = properties
         self._shared: dict[Condition, bool] = {}
-        self._is_owner = not identity.anonymous and identity.owner == bucket.owner
+        self._context: Context | None = None
+        self._is_own = self._principal.account == bucket.owner != ""
+        self._policy: Policy | None = None
+        if bucket.documents.policy and not may_all:
+            self._policy = or_deny_all(parse, bucket.documents.policy.encode(), bucket.name)
 
     def may(
         self, action: str, key: str | None = None, version_id: str | None = None, if_match: str | None = None
     ) -> bool:
-        """Whether the client may do this to the bucket, or to an object in it (or a version) whose ACL is private.
+        """Whether the client may do this to the bucket, or to an object (or a version) whatever its ACL and tags.
 
         `if_match` is the condition of this one object, in a request for many.
         """
-        acl = self.bucket.acl if key is None else CannedAcl.PRIVATE
-        return self._may(action, key, version_id, acl, if_match)
+        return self.may_all or self.decide(action, key, version_id, if_match).outcome == "allowed"
 
-    def may_if_public(self, action: str, key: str, version_id: str | None = None) -> bool:
-        """Whether the client may do this to an object (or a version) whose ACL is public-read."""
-        return self._may(action, key, version_id, CannedAcl.PUBLIC_READ)
+    def decide(
+        self,
+        action: str,
+        key: str | None = None,
+        version_id: str | None = None,
+        if_match: str | None = None,
+        stored: StoredObject | None = None,
+    ) -> Verdict:
+        """Like `may`, with the grounds and without `may_all`; for a particular object, if it is given."""
+        principal, policy, known = self._principal, self._policy, _NOTHING_KNOWN
+        if key is not None and len(key) > VALUE_CHARS_MAX and (policy or principal.all_policies):
+            raise InvalidRequest(f"A name has {len(key)} characters; up to {VALUE_CHARS_MAX} are compared")
+        if action in OWNERS_ALWAYS and self._is_own and principal.policies is None:
+            policy = None
+        if principal.keys or (policy is not None and policy.keys):
+            known = self._known(version_id, if_match, stored)
+        resource, lacks_tags = resource_of(self.bucket.name, key), stored is None and action in ON_STORED
+        request = AccessRequest(
+            action, resource, principal.names, known, self._shared, principal.account_names, lacks_tags
+        )
+        by_acl = SILENT if stored is None and self.bucket.acl is PRIVATE else self._by_acl(action, stored)
+        only_denies = policy is not None and self.bucket.blocked.restrict_public_buckets and policy.is_public
+        return evaluate(principal, request, Protection(self._is_own, policy, by_acl, False, only_denies))
+
+    def require(
+        self,
+        action: str,
+        key: str | None = None,
+        version_id: str | None = None,
+        if_match: str | None = None,
+        stored: StoredObject | None = None,
+    ) -> None:
+        """Raises AccessDenied unless the client may do this."""
+        if (
+            not self.may_all
+            and (verdict := self.decide(action, key, version_id, if_match, stored)).outcome != "allowed"
+        ):
+            raise self.refusal(verdict)
+
+    def refusal(self, verdict: Verdict, text: str | None = None) -> Denied:
+        """The error for a request that `decide` has denied."""
+        return Denied(self._principal, self.bucket.owner, verdict, text)
+
+    def depends_on_object(self, action: str, key: str, version_id: str | None = None) -> bool:
+        """Whether the ACL or the tags of the object could allow what `may` does not."""
+        if action not in ON_STORED:
+            return False
+        open_to_all = StoredObject(Acl((Grant(ALL_USERS, FULL_CONTROL),), self._principal.account))
+        return self.tests(EXISTING_TAG) or bool(self.decide(action, key, version_id, stored=open_to_all))
+
+    def tests(self, prefix: str) -> bool:
+        """Whether any policy that applies depends on a condition key with this prefix."""
+        keys = self._principal.keys if self._policy is None else self._principal.keys | self._policy.keys
+        return bool(keys) and any(key.startswith(prefix) for key in keys)
+
+    def learn_tags(self, tags: Iterable[Tag]) -> None:
+        """From now on, let conditions see that the request sets these tags."""
+        values = {tag.key: tag.value for tag in tags}
+        more = {**of_tags(f"{REQUESTED_TAG}/", values), f"{REQUESTED_TAG}keys": tuple(values)}
+        self._context, self._shared = {**self._known(None, None, None), **more}, {}
 
     def could(self, *actions: str) -> bool:
-        """Whether any of these could be allowed for some object. If not, a request for many objects need not even be
-        read.
-        """
-        if self.may_all or self._is_owner:
+        """Whether any of these could be allowed for some object. If not, a request for many need not even be read."""
+        principal = self._principal
+        if self.may_all or self._is_own or principal.is_root or any(self._by_acl(one, None) for one in actions):
             return True
-        policy = self.bucket.documents.policy
-        return bool(policy) and parse(policy.encode(), self.bucket.name).could_allow(actions, self._names)
+        return self._policy is not None and self._policy.could_allow(actions, principal.names | principal.account_names)
 
-    def _may(
-        self, action: str, key: str | None, version_id: str | None, acl: CannedAcl, if_match: str | None = None
-    ) -> bool:
-        if self.may_all or (self._is_owner and action in OWNERS_ALWAYS):
-            return True
+    def _known(self, version_id: str | None, if_match: str | None, stored: StoredObject | None) -> Context:
+        if self._context is None:
+            self._context = context_of(self._principal, self.bucket.owner, self._properties)
+        own = {"s3:versionid": version_id, "s3:if-match": if_match}
+        tags = {} if stored is None else of_tags(EXISTING_TAG, stored.tags)
+        return {**self._context, **tags, **{name: value for name, value in own.items() if value is not None}}
+
+    def _by_acl(self, action: str, stored: StoredObject | None) -> Decision:
         bucket = self.bucket
-        policy, known = None, _NOTHING_KNOWN
-        if bucket.documents.policy:
-            if key is not None and len(key) > VALUE_CHARS_MAX:
-                raise InvalidRequest(f"A name has {len(key)} characters; up to {VALUE_CHARS_MAX} are compared")
-            policy = parse(bucket.documents.policy.encode(), bucket.name)
-            own = {"s3:versionid": version_id, "s3:if-match": if_match}
-            known = {**self._context, **{name: value for name, value in own.items() if value is not None}}
-        request = AccessRequest(action, resource_of(bucket.name, key), self._names, known, self._shared)
-        return is_allowed(request, is_owner=self._is_owner, policy=policy, acl=acl)
-
-    @cached_property
-    def _context(self) -> Context:
-        return context(self._properties)
-
-    @cached_property
-    def _names(self) -> frozenset[str]:
-        identity = self._identity
-        if identity.anonymous:
-            return frozenset()
-        key, name = identity.access_key_id, identity.name
-        return frozenset({key, name, _USER_ARN + name, canonical_user_id(name), canonical_user_id(key)})
+        if stored is NEW_OBJECT and action == "s3:PutObjectAcl":
+            action = "s3:PutObject"  # a grantee that may write an object may also choose its ACL
+        if bucket.has_acls and action in BY_BUCKET:
+            return bucket.acl.decide(self._principal, BY_BUCKET[action], bucket.blocked.ignore_public_acls)
+        if bucket.has_acls and action in BY_OBJECT and stored is not None:
+            return stored.acl.decide(self._principal, BY_OBJECT[action], bucket.blocked.ignore_public_acls)
+        return SILENT

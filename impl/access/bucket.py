@@ -4,11 +4,11 @@ What lists of buckets and most requests need is in the head's attributes. The do
 bucket are in its body, as JSON. So one read of the register returns everything about a bucket.
 """
 
-from enum import StrEnum
 from typing import Final, Literal
 
 import msgspec
 
+from impl.access.acl import PRIVATE, Acl, Ownership, PublicAccessBlockConfiguration, decode_acl, encode_acl
 from impl.access.errors import InvalidRequest
 from impl.model import BUCKETS_START, INLINE_BODY_BYTES_MAX, Attributes, Head
 from impl.rules.object_lock import ObjectLockConfiguration
@@ -45,13 +45,6 @@ class CorsRule(msgspec.Struct, frozen=True):
     id: str | None = None
 
 
-class CannedAcl(StrEnum):
-    """The only access control lists supported here; bucket policies do the rest."""
-
-    PRIVATE = "private"
-    PUBLIC_READ = "public-read"
-
-
 class EncryptionRule(msgspec.Struct, frozen=True, omit_defaults=True):
     """How new objects are encrypted unless their requests say otherwise, and whether they may use SSE-C."""
 
@@ -70,11 +63,14 @@ class Documents(msgspec.Struct, frozen=True, omit_defaults=True):
     requester_pays: bool = False
     is_acceleration_suspended: bool = False
     object_lock: ObjectLockConfiguration | None = None
+    public_access_block: PublicAccessBlockConfiguration | None = None
+    ownership: Ownership = ""
     cors: tuple[CorsRule, ...] = ()
     tags: tuple[Tag, ...] = ()
 
 
 NO_DOCUMENTS: Final = Documents()
+_NOTHING_BLOCKED: Final = PublicAccessBlockConfiguration()
 
 
 class Bucket(msgspec.Struct, frozen=True):
@@ -90,7 +86,7 @@ class Bucket(msgspec.Struct, frozen=True):
     region: str
     etag: str = ""
     versioning: Versioning = ""
-    acl: CannedAcl = CannedAcl.PRIVATE
+    acl: Acl = PRIVATE
     documents: Documents = NO_DOCUMENTS
     creation_id: str = ""
 
@@ -98,6 +94,16 @@ class Bucket(msgspec.Struct, frozen=True):
     def is_versioned(self) -> bool:
         """Whether each write creates a version of its own, through any API."""
         return self.versioning == "Enabled"
+
+    @property
+    def blocked(self) -> PublicAccessBlockConfiguration:
+        """The public access block in force."""
+        return self.documents.public_access_block or _NOTHING_BLOCKED
+
+    @property
+    def has_acls(self) -> bool:
+        """Whether ACLs are in force, both its own and those of its objects."""
+        return self.documents.ownership != "BucketOwnerEnforced"
 
     def is_same(self, other: "Bucket") -> bool:
         """Whether the other is the same bucket, perhaps at another time. A deleted and recreated one is not."""
@@ -119,7 +125,7 @@ def of_head(name: str, head: Head) -> Bucket:
         kept[_REGION],
         head.etag or "",
         _VERSIONINGS[kept.get(_VERSIONING, "")],
-        CannedAcl(kept.get(_ACL, CannedAcl.PRIVATE)),
+        decode_acl(kept.get(_ACL)),
         msgspec.json.decode(head.body, type=Documents) if head.body else NO_DOCUMENTS,
         kept[_CREATION_ID],
     )
@@ -140,8 +146,8 @@ def attributes(bucket: Bucket) -> Attributes:
     )
     if bucket.versioning:
         pairs += ((_VERSIONING, bucket.versioning),)
-    if bucket.acl is not CannedAcl.PRIVATE:
-        pairs += ((_ACL, bucket.acl.value),)
+    if bucket.acl != PRIVATE:
+        pairs += ((_ACL, encode_acl(bucket.acl)),)
     return pairs
 
 

@@ -23,6 +23,7 @@ from typing import Final
 
 import msgspec
 
+from impl.access.principal import NOBODY, Principal, of_account
 from impl.config.section import Faults, Section
 from impl.config.yaml_reader import BadYaml, read_yaml
 from impl.errors import ConfigError
@@ -41,12 +42,28 @@ _SHOWN: Final = frozenset({"missing", "empty", "an unknown key"})
 class Identity(msgspec.Struct, frozen=True):
     """The sender of a request: a key of the account `name`. `access_key_id` is "" for an anonymous client.
 
-    `root` may do everything. Ownership is by account, see `owner`.
+    `root` may do everything. Ownership is by account, see `owner`. `issued` is set for the keys and sessions of IAM,
+    which may have fewer rights than their account. `token` is that of a session.
     """
 
     access_key_id: str
     name: str
     root: bool = False
+    issued: Principal | None = None
+    token: str = ""
+
+    def __repr__(self) -> str:
+        return f"Identity({self.access_key_id!r}, {self.name!r}, root={self.root})"
+
+    @property
+    def principal(self) -> Principal:
+        """The sender's names and policies, as they were when the request was authenticated."""
+        return self.issued or (of_account(self.name, self.access_key_id, self.root) if self.access_key_id else NOBODY)
+
+    @property
+    def arn(self) -> str:
+        """The account, user or session, as logs name it."""
+        return self.principal.arn
 
     @property
     def anonymous(self) -> bool:
@@ -60,11 +77,6 @@ class Identity(msgspec.Struct, frozen=True):
 
 
 ANONYMOUS: Final = Identity("", "anonymous")
-
-
-def canonical_user_id(account: str) -> str:
-    """The id of an account in ACLs and lists: 64 hex digits."""
-    return hashlib.sha256(account.encode()).hexdigest()
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +96,7 @@ class Credentials:
         # by digest: the time to look up a raw token would reveal how much of it matches an existing one
         self._by_token = {_digest(one.token): one for one in self._by_id.values() if one.token}
         self._accounts = frozenset(credential.identity.name for credential in self._by_id.values())
+        self._ordinary = frozenset(identity.name for identity in self.identities() if not identity.root)
 
     def __len__(self) -> int:
         return len(self._by_id)
@@ -102,6 +115,10 @@ class Credentials:
     def has_account(self, name: str) -> bool:
         """Whether any key belongs to this account."""
         return name in self._accounts
+
+    def is_operator(self, name: str) -> bool:
+        """Whether an account has only root keys. Any other key could create a user with more rights than its own."""
+        return name in self._accounts and name not in self._ordinary
 
     def account_of(self, owner: str) -> str:
         """The account of a bucket's owner. Older versions recorded an access key id as the owner: that means its

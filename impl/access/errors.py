@@ -30,7 +30,7 @@ class AccessDenied(S3Error):
     """The key, the policy of the bucket or the ACL of the object does not allow this."""
 
     code, status, message = "AccessDenied", 403, "Access Denied"
-    remedy = "Use another key, or have the owner allow it in a bucket policy ([access](access.md))."
+    remedy = "Give the reference in the answer to the owner, who can [look up why](iam.md#why-was-this-denied)."
 
 
 class AuthorizationHeaderMalformed(S3Error):
@@ -45,10 +45,15 @@ class AuthorizationQueryParametersError(S3Error):
     remedy = "Presign the URL again; it can be valid for up to 7 days."
 
 
+class ExpiredToken(S3Error):
+    code, status, message = "ExpiredToken", 400, "The provided token has expired."
+    remedy = "Get a new session from STS."
+
+
 class InvalidAccessKeyId(S3Error):
     code, status = "InvalidAccessKeyId", 403
     message = "The access key ID that you provided does not exist in our records."
-    remedy = "Check the key; an operator adds keys to `s3.credentials_file`."
+    remedy = "Check that the key is in `s3.credentials_file`, or active in [IAM](iam.md)."
 
 
 class InvalidArgument(S3Error):
@@ -63,7 +68,7 @@ class InvalidRequest(S3Error):
 
 class InvalidToken(S3Error):
     code, status, message = "InvalidToken", 400, "The provided token is malformed or otherwise not valid."
-    remedy = "Leave out the session token: keys here have none."
+    remedy = "Send a session's token with its key and no other; if the session was revoked, get a new one."
 
 
 class MalformedPolicy(S3Error):

@@ -1,12 +1,11 @@
-"""The sections `native` and `monitoring` of the configuration: what clients may do without credentials outside the S3
-API.
-
-For S3, see the section `s3`, and the buckets' policies and ACLs.
+"""The sections `access`, `native` and `monitoring` of the configuration: which proxies and issuers are trusted, and
+what clients may do without credentials outside the S3 API. For S3, see the section `s3`.
 """
 
 from collections.abc import Iterable
-from ipaddress import ip_address
+from ipaddress import ip_address, ip_network
 from typing import Final
+from urllib.parse import urlsplit
 
 import msgspec
 
@@ -30,6 +29,40 @@ class MonitoringSettings(msgspec.Struct, frozen=True):
     """`anonymous` lists what needs no credentials: `healthz` and `metrics`. Anything not listed needs a root key."""
 
     anonymous: tuple[str, ...] = (HEALTH,)
+
+
+class AccessSettings(msgspec.Struct, frozen=True):
+    """`trusted_proxies` are the networks whose `X-Forwarded-For` and `X-Forwarded-Proto` are believed.
+
+    `oidc_issuers` are the URLs that accounts may register as OpenID Connect providers. Nodes fetch keys from there, so
+    the choice is the operator's and not a tenant's.
+    """
+
+    trusted_proxies: tuple[str, ...] = ()
+    oidc_issuers: tuple[str, ...] = ()
+
+
+def read_access(section: Section) -> AccessSettings:
+    """Read the section `access`."""
+    settings = AccessSettings(section.texts("trusted_proxies"), section.texts("oidc_issuers"))
+    for network in settings.trusted_proxies:
+        try:
+            ip_network(network)
+        except ValueError:
+            section.fault("trusted_proxies", network, "use addresses or networks, such as 10.0.0.0/24")
+    for url in settings.oidc_issuers:
+        if not is_secure(url):
+            section.fault("oidc_issuers", url, "use https:// URLs; http:// only on this machine")
+    return settings
+
+
+def is_secure(url: str) -> bool:
+    """Whether nobody on the network can alter what is fetched from a URL."""
+    try:
+        scheme, host = urlsplit(url).scheme, urlsplit(url).hostname
+    except ValueError:
+        return False
+    return host is not None and (scheme == "https" or (scheme == "http" and is_loopback(host)))
 
 
 def read_native(section: Section) -> NativeSettings:

@@ -3,7 +3,7 @@
 The first component of an object's path is its bucket: `photos/cat.jpg` is the key `cat.jpg` in `photos`. The owner and
 the policy of that bucket decide who may access it, as they do for S3 (`impl/access/authorizer.py`). Paths outside any
 bucket are for root keys only. So is every operation that names no permission, so an omission never leaves one open.
-ACLs of single objects apply to S3 only.
+ACLs of single objects apply to S3 only, and of their tags the worst is assumed.
 """
 
 from collections.abc import Iterator, Sequence
@@ -14,7 +14,7 @@ import msgspec
 
 from impl.access import bucket as registers
 from impl.access.auth import AuthKind, Payload, PayloadKind, Verified, Verifier
-from impl.access.authorizer import Authorizer, check_owner
+from impl.access.authorizer import Authorizer, check_owner, require
 from impl.access.bucket import Bucket
 from impl.access.errors import AccessDenied, InvalidRequest
 from impl.access.policy_conditions import RequestProperties
@@ -95,8 +95,16 @@ class Guard:
 
     def _checked(self, name: str, handle: Handler, needs: RightOf) -> Handler:
         async def checked(request: Request) -> Answer:
+            try:
+                return await admitted(request)
+            except AccessDenied as error:
+                self._verifier.add_reference(error, request.request_id)
+                raise
+
+        async def admitted(request: Request) -> Answer:
             now_s = self._clock.now_ms() / 1000
-            verified = self._verifier.verify(request.method, request.path, request.query, request.headers, now_s)
+            verified = await self._verifier.verify(request.method, request.path, request.query, request.headers, now_s)
+            request.identity = verified.identity
             request.account = verified.identity.owner
             is_account(request.account)
             if verified.identity.root:
@@ -104,7 +112,7 @@ class Guard:
                 return await handle(request)
             right = needs(request)
             if right is not None and not right.bucket:
-                self._admit_to_cluster(verified, right)
+                self._admit_to_cluster(request, verified, right)
                 _check_body(request, verified.payload)
                 return await handle(request)
             authorizer = await self._authorizer(request, verified, right) if right is not None else None
@@ -115,18 +123,21 @@ class Guard:
                     verified, f"there is no bucket {right.bucket}, and only root keys may use paths outside buckets"
                 )
             for action in right.actions:
-                if not authorizer.may(action, right.key, right.version_id):
-                    raise self._refusal(verified, f"{action} in the bucket {right.bucket} is not allowed")
+                if not (verdict := authorizer.decide(action, right.key, right.version_id)):
+                    refusal = self._refusal(verified, f"{action} in the bucket {right.bucket} is not allowed")
+                    raise authorizer.refusal(verdict, str(refusal))
             _check_body(request, verified.payload)
             request.bucket, request.may = authorizer.bucket, authorizer.may
             return await (handle(request) if name == "put" else _hiding_absence(handle, request, authorizer))
 
         return checked
 
-    def _admit_to_cluster(self, verified: Verified, right: Right) -> None:
+    def _admit_to_cluster(self, request: Request, verified: Verified, right: Right) -> None:
         """Raises AccessDenied unless a key that is not root may do this to the cluster."""
-        if verified.identity.anonymous or right.actions:
+        if verified.identity.anonymous or not all(action.startswith("admin:") for action in right.actions):
             raise self._refusal(verified, f"{', '.join(right.actions) or 'this'} is not allowed")
+        for action in right.actions:
+            require(verified.identity, action, "*", self._properties(request, verified, right))
 
     def _for_expected_owner(self, handle: Handler, needs: RightOf) -> Handler:
         """Wraps an operation: checks the owner that the client expects the bucket to have.
@@ -183,17 +194,17 @@ class Guard:
         bucket = await self._bucket(right.bucket)
         if bucket is None:
             return None
-        identity = verified.identity
-        properties = RequestProperties(
+        return Authorizer(verified.identity, bucket, self._properties(request, verified, right), may_all=False)
+
+    def _properties(self, request: Request, verified: Verified, right: Right) -> RequestProperties:
+        return RequestProperties(
             request.source_ip,
             request.is_tls,
             self._clock.now_ms() // 1000,
             _seen_by_policies(request),
             {} if right.prefix is None else {"prefix": right.prefix},
-            None if identity.anonymous else identity.name,
             verified.kind.value or None,
         )
-        return Authorizer(identity, bucket, properties, may_all=False)
 
     def _refusal(self, verified: Verified, reason: str) -> AccessDenied:
         if verified.kind is not AuthKind.ANONYMOUS:
@@ -233,11 +244,10 @@ async def _hiding_absence(handle: Handler, request: Request, authorizer: Authori
     try:
         answer = await handle(request)
     except NeverWritten:
-        if authorizer.may("s3:ListBucket"):
-            raise
-        raise AccessDenied() from None
-    if answer.status == Deleted.status and not authorizer.may("s3:ListBucket"):
-        raise AccessDenied()
+        authorizer.require("s3:ListBucket")
+        raise
+    if answer.status == Deleted.status:
+        authorizer.require("s3:ListBucket")
     return answer
 
 

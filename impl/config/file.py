@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from impl.access.settings import read_monitoring, read_native
+from impl.access.settings import read_access, read_monitoring, read_native
 from impl.archive.settings import read_archive, read_scan
 from impl.cluster.registry.settings import read_registry
 from impl.config.extras import read_grpc, read_opentelemetry
@@ -114,6 +114,7 @@ def read_settings(root: Section) -> Settings:
         grpc=read_grpc(root.section("grpc"), nodes, s3),
         opentelemetry=read_opentelemetry(root.section("opentelemetry")),
         native=read_native(root.section("native")),
+        access=read_access(root.section("access")),
         monitoring=read_monitoring(root.section("monitoring")),
         tls=_read_tls(root, nodes),
         peer_tls=_read_peer_tls(root, nodes),

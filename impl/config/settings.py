@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from impl.access.settings import MonitoringSettings, NativeSettings
+from impl.access.settings import AccessSettings, MonitoringSettings, NativeSettings
 from impl.api.http.limits import HttpLimits
 from impl.archive.settings import ArchiveSettings, ScanSettings
 from impl.cluster.registry.settings import RegistrySettings
@@ -190,6 +190,7 @@ class Settings(msgspec.Struct, frozen=True):
     logging: LoggingSettings
     routes: Mapping[str, Address]
     s3: S3Settings = S3Settings()
+    access: AccessSettings = AccessSettings()
     native: NativeSettings = NativeSettings()
     monitoring: MonitoringSettings = MonitoringSettings()
     opentelemetry: OpenTelemetrySettings = OpenTelemetrySettings()

@@ -22,6 +22,7 @@ import structlog
 from prometheus_client.registry import Collector
 
 from impl.access.auth import Verifier
+from impl.access.iam.directory import Directory
 from impl.access.keys_file import LOOKS_EVERY_S, KeysFile
 from impl.access.keys_file import read as read_keys
 from impl.access.settings import anonymous_access
@@ -34,8 +35,10 @@ from impl.api.health import HealthApi, checks_of
 from impl.api.http.edge import Edge, refusal_in_json
 from impl.api.http.limits import HttpLimits
 from impl.api.http.listener import Listener, listen
+from impl.api.http.proxies import TrustedProxies
 from impl.api.http.routes import HotRoutes, Route, none_hot
 from impl.api.http.tornado_seam import TornadoSeam
+from impl.api.iam.api import IamApi
 from impl.api.iceberg.api import IcebergApi
 from impl.api.internal import InternalApi
 from impl.api.membership import MembershipApi
@@ -192,8 +195,10 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
         vault = None if settings.encryption.vault is None else Vault(settings.encryption.vault)
         encryption = Encryption(node.node, cluster_keys, RealRandom(), vault)
         api = NativeApi(node.node, encryption)
-        verifier = Verifier(keys.ring, settings.s3.region, settings.s3.simple_keys, settings.s3.signature_v2)
-        s3 = S3Api(node.node, settings.s3, verifier, RealClock(), encryption=encryption)
+        directory = Directory(node.node, keys.ring, cluster_keys, RealClock(), RealRandom())
+        verifier = Verifier(keys.ring, settings.s3.region, settings.s3.simple_keys, settings.s3.signature_v2, directory)
+        iam = IamApi(node.node, verifier, settings.access.oidc_issuers)
+        s3 = S3Api(node.node, settings.s3, verifier, RealClock(), iam=iam.handle, encryption=encryption)
         guard = Guard(node.node, verifier, RealClock(), settings.native, settings.monitoring, s3.bucket_guard)
         apis = ClientApis(api, s3 if settings.s3.enabled else None, guard, administration(EncryptionAdmin(rotation)))
         listener, *for_nodes = await _listen(start, node, apis, reloads, direct, extras=extras, process=process)
@@ -380,6 +385,7 @@ async def _listen(
         upgrades={} if edges else {TARGET: node.rpc},
         request_id_prefix=request_ids,
         refusal=refusal_in_json if apis.s3 is None else apis.s3.refusal_at_the_edge,
+        proxies=TrustedProxies(settings.access.trusted_proxies) if settings.access.trusted_proxies else None,
         vital=peer_listener.MONITORING,
     )
     metrics.watch(edge)

@@ -1,5 +1,5 @@
-"""Authenticates requests and determines how their bodies are checked: AWS Signature Version 4 as in S3. Pure: the time
-is an argument.
+"""Authenticates requests and determines how their bodies are checked: AWS Signature Version 4 as in S3. The time is
+an argument; the only I/O is the lookup of an IAM key.
 
     claim.py      what a request claims: key, scope, time, signed headers, signature
     canonical.py  the form of a request that is signed

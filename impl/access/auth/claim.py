@@ -63,8 +63,8 @@ class Claim(msgspec.Struct, frozen=True):
     expires_s: int | None = None
 
 
-def header_claim(headers: Mapping[bytes, bytes]) -> Claim:
-    """Parse the Authorization header.
+def header_claim(headers: Mapping[bytes, bytes], body_sha256: str = "") -> Claim:
+    """Parse the Authorization header. Services other than S3 sign the digest of the body without declaring it.
 
     Raises AuthorizationHeaderMalformed, AccessDenied without a date, InvalidRequest without x-amz-content-sha256 or for
     an AWS scheme other than SigV4, InvalidArgument for any other scheme.
@@ -76,7 +76,7 @@ def header_claim(headers: Mapping[bytes, bytes]) -> Claim:
     credential, names, signature = match.groups()
     timestamp, time_s = header_time(headers)
     access_key_id, scope = read_credential(credential, timestamp, AuthorizationHeaderMalformed)
-    payload = declared_payload(headers)
+    payload = body_sha256 or declared_payload(headers)
     if not payload:
         raise InvalidRequest("Missing required header for this request: x-amz-content-sha256")
     return Claim(
@@ -160,7 +160,7 @@ def query_claim(pairs: Pairs, headers: Mapping[bytes, bytes]) -> Claim:
 
 
 def read_credential(text: str, timestamp: str, wrong: type[S3Error]) -> tuple[str, Scope]:
-    """Parse `KEY/DATE/REGION/s3/aws4_request` into access key id and scope. Raises `wrong`."""
+    """Parse `KEY/DATE/REGION/SERVICE/aws4_request` into access key id and scope. Raises `wrong`."""
     if len(text) > CREDENTIAL_CHARACTERS_MAX:
         raise wrong(f"the credential has more than {CREDENTIAL_CHARACTERS_MAX} characters")
     access_key_id, scope, fault = _split_credential(text)
@@ -181,9 +181,7 @@ def _split_credential(text: str) -> tuple[str, Scope, str]:
     fault = ""
     if terminator != TERMINATOR:
         fault = f"the credential's terminator is {terminator[:40]!r}; it must be {TERMINATOR!r}"
-    elif service != SERVICE:
-        fault = f"the credential's service is {service[:40]!r}; this endpoint belongs to {SERVICE!r}"
-    return access_key_id, Scope.of(date, region), fault
+    return access_key_id, Scope.of(date, region, service), fault
 
 
 def epoch_s(timestamp: str) -> int | None:

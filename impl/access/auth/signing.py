@@ -12,27 +12,29 @@ from impl.access.errors import SignatureDoesNotMatch
 
 ALGORITHM: Final = "AWS4-HMAC-SHA256"
 SERVICE: Final = "s3"
+QUERY_SERVICES: Final = ("iam", "sts")
 TERMINATOR: Final = "aws4_request"
 CACHED_KEYS_MAX: Final = 4096
 
 
 class Scope(msgspec.Struct, frozen=True):
-    """The scope of a signing key: a day (YYYYMMDD) and a region, for S3. `text` is its form in signatures."""
+    """The scope of a signing key: a day (YYYYMMDD), a region and a service. `text` is its form in signatures."""
 
     date: str
     region: str
     text: str
+    service: str = SERVICE
 
     @classmethod
-    def of(cls, date: str, region: str) -> "Scope":
-        """The scope of S3 in a region on a day."""
-        return cls(date, region, f"{date}/{region}/{SERVICE}/{TERMINATOR}")
+    def of(cls, date: str, region: str, service: str = SERVICE) -> "Scope":
+        """The scope of a service in a region on a day."""
+        return cls(date, region, f"{date}/{region}/{service}/{TERMINATOR}", service)
 
 
 def signing_key(secret: str, scope: Scope) -> bytes:
     """The key that signs within a scope."""
     key = b"AWS4" + secret.encode()
-    for part in (scope.date, scope.region, SERVICE, TERMINATOR):
+    for part in (scope.date, scope.region, scope.service, TERMINATOR):
         key = hmac.digest(key, part.encode(), "sha256")
     return key
 
@@ -61,19 +63,19 @@ class SigningKeys:
     """
 
     def __init__(self) -> None:
-        self._keys: dict[tuple[str, str, str], bytes] = {}
+        self._keys: dict[tuple[str, str], bytes] = {}
 
     def __repr__(self) -> str:
         return f"SigningKeys({len(self._keys)} cached)"
 
     def get(self, credential: Credential, scope: Scope) -> bytes:
         """The signing key of a credential in a scope, cached or derived."""
-        known = self._keys.get((credential.secret, scope.date, scope.region))
+        known = self._keys.get((credential.secret, scope.text))
         return signing_key(credential.secret, scope) if known is None else known
 
     def keep(self, credential: Credential, scope: Scope, key: bytes) -> None:
         """Cache a key; if there are too many, the cache is cleared first."""
-        place = (credential.secret, scope.date, scope.region)
+        place = (credential.secret, scope.text)
         if place not in self._keys:
             if len(self._keys) >= CACHED_KEYS_MAX:
                 self._keys.clear()

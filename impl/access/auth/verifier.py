@@ -1,10 +1,12 @@
 """Determines who sent a request. This is the only place where a claim becomes an identity."""
 
+import hashlib
 import hmac
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from enum import Enum
 from typing import Final
+from urllib.parse import unquote
 
 import msgspec
 
@@ -12,8 +14,9 @@ from impl.access.auth import version_2
 from impl.access.auth.canonical import Pairs, canonical_pairs, canonical_path, canonical_request
 from impl.access.auth.claim import ONLY_SIGV4, Claim, header_claim, header_time, is_presigned, query_claim
 from impl.access.auth.payload import UNSIGNED, Payload, declared_payload, payload_of
-from impl.access.auth.signing import ChunkChain, SigningKeys, fits, string_to_sign
+from impl.access.auth.signing import QUERY_SERVICES, SERVICE, ChunkChain, SigningKeys, fits, string_to_sign
 from impl.access.credentials import ANONYMOUS, Credential, Identity, KeyRing
+from impl.access.denials import Denied
 from impl.access.errors import (
     AccessDenied,
     InvalidAccessKeyId,
@@ -24,13 +27,13 @@ from impl.access.errors import (
     RequestTimeTooSkewed,
     SignatureDoesNotMatch,
 )
+from impl.access.iam.directory import Directory
 
 SKEW_S: Final = 15 * 60
 SIMPLE_KEY: Final = b"x-access-key"
 SIMPLE_SECRET: Final = b"x-secret-key"
 BEARER: Final = b"bearer "
 _TOKEN: Final = b"x-amz-security-token"
-_NO_TOKENS: Final = "there are no session tokens here; use an access key of the credentials file without one"
 
 
 class AuthKind(Enum):
@@ -53,21 +56,29 @@ class Verified(msgspec.Struct, frozen=True):
 
 
 class Verifier:
-    """Verifies requests against the current keys in `keys`, so a revoked key is refused at once.
+    """Verifies requests against the current keys in `keys` and `directory`, so a revoked key is refused at once.
 
     `region` is the only region that a scope may name; None allows any. `simple_keys` allows plain-text credentials in
     the headers x-access-key and x-secret-key. `signature_v2` allows Signature Version 2 when `verify` is given a
     resource.
     """
 
-    def __init__(self, keys: KeyRing, region: str | None, simple_keys: bool = False, signature_v2: bool = True) -> None:
+    def __init__(
+        self,
+        keys: KeyRing,
+        region: str | None,
+        simple_keys: bool = False,
+        signature_v2: bool = True,
+        directory: Directory | None = None,
+    ) -> None:
+        self.directory = directory
         self.keys = keys
         self._region = region
         self._simple_keys = simple_keys
         self._signature_v2 = signature_v2
         self._signing_keys = SigningKeys()
 
-    def verify(
+    async def verify(
         self,
         method: str,
         path: str,
@@ -80,7 +91,7 @@ class Verifier:
 
         `path` and `query` are as on the wire, percent-encoded, each character one byte. Header names are lower-case,
         and repeated headers are joined with ",". `resource` is the path including the bucket, even if the host names
-        it, as version 2 signs it; None if only version 4 is acceptable. Raises S3Error, nothing else.
+        it, as version 2 signs it; None if only version 4 is acceptable. Raises S3Error, and the errors of reads.
         """
         pairs = canonical_pairs(query)
         presigned = bool(pairs) and is_presigned(pairs)
@@ -94,28 +105,70 @@ class Verifier:
                 return Verified(self._bearer(headers[b"authorization"]), AuthKind.BEARER, payload)
             if headers[b"authorization"].startswith(version_2.SCHEME):
                 second = version_2.header_claim(headers[b"authorization"])
-                return self._signed_v2(AuthKind.HEADER, second, method, resource, query, headers, now_s)
-            return self._signed(AuthKind.HEADER, header_claim(headers), method, path, pairs, headers, now_s)
+                return await self._signed_v2(AuthKind.HEADER, second, method, resource, query, headers, now_s)
+            return await self._signed(AuthKind.HEADER, header_claim(headers), method, path, pairs, headers, now_s)
         if presigned:
-            return self._presigned(method, path, pairs, headers, now_s)
+            claim = query_claim(pairs, headers)
+            return await self._signed(AuthKind.QUERY, claim, method, path, _signed_pairs(pairs), headers, now_s)
         if pairs and version_2.is_presigned(arguments := version_2.arguments_of(query)):
             second = version_2.query_claim(arguments)
-            return self._signed_v2(AuthKind.QUERY, second, method, resource, query, headers, now_s)
+            return await self._signed_v2(AuthKind.QUERY, second, method, resource, query, headers, now_s)
         payload = payload_of(declared_payload(headers), headers.get(b"content-encoding", b""), None)
         if SIMPLE_KEY in headers or SIMPLE_SECRET in headers:
-            return Verified(self._simple(headers), AuthKind.SIMPLE, payload)
+            return Verified(await self._simple(headers), AuthKind.SIMPLE, payload)
         return Verified(ANONYMOUS, AuthKind.ANONYMOUS, payload)
 
-    def check(self, claim: Claim, texts: Iterable[bytes]) -> tuple[Identity, bytes]:
+    async def verify_query(
+        self, method: str, query: str, headers: Mapping[bytes, bytes], body: bytes, now_s: float
+    ) -> Identity:
+        """Like `verify`, for IAM and STS. Their signatures always cover the body, and may name any region."""
+        pairs, digest = canonical_pairs(query), hashlib.sha256(body).hexdigest()
+        if headers.get(b"authorization", b"")[: len(BEARER)].lower() == BEARER:
+            return self._bearer(headers[b"authorization"])
+        if b"authorization" in headers:
+            claim = header_claim(headers, digest)
+        elif is_presigned(pairs):
+            claim, pairs = msgspec.structs.replace(query_claim(pairs, headers), payload=digest), _signed_pairs(pairs)
+        else:
+            return ANONYMOUS
+        if claim.scope.service not in QUERY_SERVICES:
+            raise SignatureDoesNotMatch(f"Credential should be scoped to correct service: one of {QUERY_SERVICES}")
+        _check_time(claim, now_s)
+        _check_headers(claim, headers)
+        credential = await self._credential(claim.access_key_id, _token(pairs, headers))
+        self._check_signature(credential, claim, _texts(claim, method, "/", pairs, headers))
+        return credential.identity
+
+    async def check_secret(self, access_key_id: str, secret: str, token: str = "") -> Identity:
+        """Who sent a secret in plain text. Raises AccessDenied, InvalidAccessKeyId, InvalidToken, ExpiredToken."""
+        credential = await self._credential(access_key_id, token)
+        if not hmac.compare_digest(credential.secret.encode(), secret.encode(errors="replace")):
+            raise AccessDenied("x-secret-key is not the secret of x-access-key")
+        return credential.identity
+
+    def add_reference(self, error: Exception, request_id: str) -> None:
+        """If an error is a denial by the evaluator, give it the reference by which it can be explained."""
+        if isinstance(error, Denied) and self.directory is not None:
+            error.add_reference(self.directory.keys.keys, request_id)
+
+    async def check(self, claim: Claim, texts: Iterable[bytes], token: str = "") -> tuple[Identity, bytes]:
         """Return who signed and the signing key, if the claim's signature matches one of `texts`, which are UTF-8.
 
-        Raises InvalidAccessKeyId, SignatureDoesNotMatch, and the claim's own error if the region is not ours.
+        Raises InvalidAccessKeyId, InvalidToken, ExpiredToken, SignatureDoesNotMatch, and the claim's own error if the
+        scope is not that of our S3.
         """
+        if claim.scope.service != SERVICE:
+            raise claim.malformed(
+                f"the credential's service is {claim.scope.service[:40]!r}; this endpoint belongs to {SERVICE!r}"
+            )
         if self._region is not None and claim.scope.region != self._region:
             raise claim.malformed(
                 f"the region {claim.scope.region[:64]!r} is wrong; expecting {self._region!r}", Region=self._region
             )
-        credential = self._credential(claim.access_key_id)
+        credential = await self._credential(claim.access_key_id, token)
+        return credential.identity, self._check_signature(credential, claim, texts)
+
+    def _check_signature(self, credential: Credential, claim: Claim, texts: Iterable[bytes]) -> bytes:
         key = self._signing_keys.get(credential, claim.scope)
         tried = []
         for text in texts:
@@ -125,28 +178,19 @@ class Verifier:
         else:
             raise SignatureDoesNotMatch(AWSAccessKeyId=claim.access_key_id, StringToSign=tried[0].decode()[:2048])
         self._signing_keys.keep(credential, claim.scope, key)
-        return credential.identity, key
+        return key
 
-    def check_v2(self, claim: version_2.Claim, texts: Sequence[bytes]) -> Identity:
+    async def check_v2(self, claim: version_2.Claim, texts: Sequence[bytes], token: str = "") -> Identity:
         """Like `check`, for Signature Version 2. Raises InvalidRequest if that is disabled."""
         if not self._signature_v2:
             raise InvalidRequest(ONLY_SIGV4)
-        credential = self._credential(claim.access_key_id)
+        credential = await self._credential(claim.access_key_id, token)
         if not any(version_2.fits(credential.secret, text, claim.signature) for text in texts):
             shown = texts[0].decode("latin-1")[:2048]
             raise SignatureDoesNotMatch(AWSAccessKeyId=claim.access_key_id[:128], StringToSign=shown)
         return credential.identity
 
-    def _presigned(
-        self, method: str, path: str, pairs: Pairs, headers: Mapping[bytes, bytes], now_s: float
-    ) -> Verified:
-        claim = query_claim(pairs, headers)
-        if any(name == "X-Amz-Security-Token" for name, _ in pairs):
-            raise InvalidToken(_NO_TOKENS)
-        unsigned = [pair for pair in pairs if pair[0] != "X-Amz-Signature"]
-        return self._signed(AuthKind.QUERY, claim, method, path, unsigned, headers, now_s)
-
-    def _signed(
+    async def _signed(
         self,
         kind: AuthKind,
         claim: Claim,
@@ -156,17 +200,15 @@ class Verifier:
         headers: Mapping[bytes, bytes],
         now_s: float,
     ) -> Verified:
-        if _TOKEN in headers:
-            raise InvalidToken(_NO_TOKENS)
         _check_time(claim, now_s)
         _check_headers(claim, headers)
-        identity, key = self.check(claim, _texts(claim, method, path, pairs, headers))
+        identity, key = await self.check(claim, _texts(claim, method, path, pairs, headers), _token(pairs, headers))
         chain = None
         if claim.payload.startswith("STREAMING"):
             chain = ChunkChain(key, claim.timestamp, claim.scope, claim.signature)
         return Verified(identity, kind, payload_of(claim.payload, headers.get(b"content-encoding", b""), chain))
 
-    def _signed_v2(
+    async def _signed_v2(
         self,
         kind: AuthKind,
         claim: version_2.Claim,
@@ -178,8 +220,6 @@ class Verifier:
     ) -> Verified:
         if resource is None or not self._signature_v2:
             raise InvalidRequest(ONLY_SIGV4)
-        if _TOKEN in headers or any(name.lower() == _TOKEN.decode() for name in version_2.arguments_of(query)):
-            raise InvalidToken(_NO_TOKENS)
         if claim.expires_s is None:
             timestamp, time_s = header_time(headers)
             _check_skew(timestamp, time_s, now_s)
@@ -189,7 +229,7 @@ class Verifier:
             version_2.string_to_sign(method, spelled, query, headers, claim)
             for spelled in version_2.spellings(resource)
         ]
-        identity = self.check_v2(claim, texts)
+        identity = await self.check_v2(claim, texts, _token(canonical_pairs(query), headers))
         payload = payload_of(declared_payload(headers), headers.get(b"content-encoding", b""), None)
         return Verified(identity, kind, payload)
 
@@ -199,19 +239,32 @@ class Verifier:
             raise AccessDenied("the bearer token is not that of any access key here")
         return credential.identity
 
-    def _simple(self, headers: Mapping[bytes, bytes]) -> Identity:
+    async def _simple(self, headers: Mapping[bytes, bytes]) -> Identity:
         if not self._simple_keys:
             raise AccessDenied("x-access-key and x-secret-key are not enabled here; sign the request with SigV4")
-        credential = self._credential(headers.get(SIMPLE_KEY, b"").decode("latin-1"))
-        if not hmac.compare_digest(credential.secret.encode(), headers.get(SIMPLE_SECRET, b"")):
-            raise AccessDenied("x-secret-key is not the secret of x-access-key")
-        return credential.identity
+        key, secret = (headers.get(name, b"").decode("latin-1") for name in (SIMPLE_KEY, SIMPLE_SECRET))
+        return await self.check_secret(key, secret, _token([], headers))
 
-    def _credential(self, access_key_id: str) -> Credential:
-        credential = self.keys.keys.find(access_key_id)
-        if credential is None:
-            raise InvalidAccessKeyId(AWSAccessKeyId=access_key_id[:128])
-        return credential
+    async def _credential(self, access_key_id: str, token: str) -> Credential:
+        if not token and (credential := self.keys.keys.find(access_key_id)) is not None:
+            return credential
+        if self.directory is None:
+            raise InvalidToken() if token else InvalidAccessKeyId(AWSAccessKeyId=access_key_id[:128])
+        return await self.directory.credential(access_key_id, token)
+
+
+def _token(pairs: Pairs, headers: Mapping[bytes, bytes]) -> str:
+    """The session token in the headers or in the query; "" for none."""
+    if _TOKEN in headers:
+        return headers[_TOKEN].decode("latin-1")
+    for name, value in pairs:
+        if name.lower() == "x-amz-security-token":
+            return unquote(value)
+    return ""
+
+
+def _signed_pairs(pairs: Pairs) -> Pairs:
+    return [pair for pair in pairs if pair[0] != "X-Amz-Signature"]
 
 
 def _texts(claim: Claim, method: str, path: str, pairs: Pairs, headers: Mapping[bytes, bytes]) -> Iterator[bytes]:

@@ -1,8 +1,8 @@
 """Requests signed by a real S3 client: botocore signs them, and they are parsed as our server would parse them."""
 
-from collections.abc import Iterable
+from collections.abc import Coroutine, Iterable
 from datetime import UTC, datetime
-from typing import NamedTuple
+from typing import Any, NamedTuple, TypeVar, cast
 from unittest.mock import patch
 from urllib.parse import urlsplit
 
@@ -23,7 +23,17 @@ NOW_S = MOMENT.timestamp()
 ALICE = Identity(KEY, "alice", root=True)
 CREDENTIALS = Credentials([Credential(ALICE, SECRET), Credential(Identity(OTHER_KEY, "bob"), OTHER_SECRET)])
 
+T = TypeVar("T")
 HeaderPairs = Iterable[tuple[str, str]]
+
+
+def at_once(call: Coroutine[Any, Any, T]) -> T:
+    """The result of a coroutine that never waits, without the cost of an event loop."""
+    try:
+        call.send(None)
+    except StopIteration as done:
+        return cast(T, done.value)
+    raise AssertionError("it waits")
 
 
 def verifier(region: str | None = REGION, simple_keys: bool = False) -> Verifier:
@@ -40,7 +50,7 @@ class Sent(NamedTuple):
     headers: dict[bytes, bytes]
 
     def verified(self, now_s: float = NOW_S, by: Verifier | None = None) -> Verified:
-        return (by or verifier()).verify(self.method, self.path, self.query, self.headers, now_s)
+        return at_once((by or verifier()).verify(self.method, self.path, self.query, self.headers, now_s))
 
     def with_headers(self, **changes: bytes | None) -> "Sent":
         """A copy with some headers changed (`_` in a name stands for `-`); None removes one."""

@@ -41,6 +41,7 @@ from impl.access.tests.auth_rig import (
     REGION,
     SECRET,
     Sent,
+    at_once,
     joined,
     presign,
     sign_in_header,
@@ -461,7 +462,7 @@ def test_whatever_arrives_is_refused_properly_or_anonymous(
 ) -> None:
     by = Verifier(verifier().keys, None, simple_keys)
     try:
-        assert by.verify("GET", path, query, any_of, now_s).identity is ANONYMOUS
+        assert at_once(by.verify("GET", path, query, any_of, now_s)).identity is ANONYMOUS
     except S3Error:
         pass
 
@@ -471,7 +472,7 @@ def test_a_bearer_token_is_its_keys_and_any_other_is_refused() -> None:
     by = Verifier(KeyRing(Credentials([Credential(ALICE, SECRET, token)])), REGION)
 
     def verified(authorization: bytes) -> Verified:
-        return by.verify("GET", "/", "", {b"authorization": authorization}, NOW_S)
+        return at_once(by.verify("GET", "/", "", {b"authorization": authorization}, NOW_S))
 
     for scheme in (b"Bearer ", b"bearer  "):
         found = verified(scheme + token.encode())

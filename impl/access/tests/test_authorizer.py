@@ -6,18 +6,28 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.access.actions import ON_BUCKETS, ON_OBJECTS, OWNERS_ALWAYS, PUBLIC_READS
-from impl.access.authorizer import Authorizer
-from impl.access.bucket import Bucket, CannedAcl, Documents
-from impl.access.credentials import ANONYMOUS, Identity, canonical_user_id
+from impl.access.acl import PRIVATE, PUBLIC_READ, Acl
+from impl.access.actions import ON_BUCKETS, ON_OBJECTS, OWNERS_ALWAYS
+from impl.access.arns import canonical_user_id
+from impl.access.authorizer import Authorizer, StoredObject
+from impl.access.bucket import Bucket, Documents
+from impl.access.credentials import ANONYMOUS, Identity
 from impl.access.errors import InvalidRequest
-from impl.access.policy_conditions import Condition, Context, RequestProperties
+from impl.access.policy.conditions import Condition
+from impl.access.policy_conditions import Context, RequestProperties
 
 ALICE = Identity("AKIAALICE", "alice")
 NAMESAKE = Identity("AKIAOTHER", "alice")
 BOB = Identity("AKIABOB", "bob")
-ROOT = Identity("AKIAROOT", "root", root=True)
+ROOT = Identity("AKIAROOT", "root")  # only by its name
 EVERYBODY = (ALICE, NAMESAKE, BOB, ROOT, ANONYMOUS)
+PUBLIC_READS = {
+    "s3:GetObject",
+    "s3:GetObjectVersion",
+    "s3:ListBucket",
+    "s3:ListBucketMultipartUploads",
+    "s3:ListBucketVersions",
+}
 DENY_ALL = {"Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": ["arn:aws:s3:::b", "arn:aws:s3:::b/*"]}
 
 actions = st.sampled_from(sorted(ON_BUCKETS | ON_OBJECTS))
@@ -28,7 +38,7 @@ def authorizer(
     identity: Identity,
     owner: str = "alice",
     policy: str = "",
-    acl: CannedAcl = CannedAcl.PRIVATE,
+    acl: Acl = PRIVATE,
     all_: bool = False,
 ) -> Authorizer:
     bucket = Bucket("b", 0, owner, "us-east-1", acl=acl, documents=Documents(policy=policy))
@@ -67,12 +77,12 @@ def test_a_policy_that_can_no_longer_be_read_can_be_replaced(action: str) -> Non
 
 @given(actions)
 def test_public_read_opens_reading_and_nothing_else(action: str) -> None:
-    stranger = authorizer(BOB, acl=CannedAcl.PUBLIC_READ)
+    stranger = authorizer(BOB, acl=PUBLIC_READ)
     if action in ON_BUCKETS:
         assert stranger.may(action) == (action in PUBLIC_READS)
     else:
         assert not stranger.may(action, "k")
-        assert stranger.may_if_public(action, "k") == (action in PUBLIC_READS)
+        assert bool(stranger.decide(action, "k", stored=StoredObject(PUBLIC_READ))) == (action in PUBLIC_READS)
 
 
 @pytest.mark.parametrize(

@@ -10,11 +10,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.access.bucket import CannedAcl
+from impl.access.arns import resource_of
 from impl.access.errors import InvalidRequest, MalformedPolicy
-from impl.access.policy import AccessRequest, Decision, is_allowed, is_public, parse, resource_of
+from impl.access.evaluator import Protection, evaluate
+from impl.access.policy import AccessRequest, Decision, parse
+from impl.access.policy.wildcards import matches
 from impl.access.policy_conditions import KEYS, RequestProperties, context
-from impl.access.wildcards import matches
+from impl.access.principal import NOBODY
 
 Json = dict[str, Any]
 
@@ -31,7 +33,7 @@ def listed(value: Any) -> list[Any]:
     return value if isinstance(value, list) else [value]
 
 
-def naive_condition(name: str, key: str, wanted: list[Any], values: dict[str, str]) -> bool:
+def naive_condition(name: str, key: str, wanted: list[Any], values: dict[str, Any]) -> bool:
     texts = [str(one).lower() if isinstance(one, bool) else str(one) for one in wanted]
     value = values.get(key.lower())
     if name == "Null":
@@ -240,12 +242,11 @@ def request(action: str = "s3:GetObject", key: str | None = "k", *names: str, **
 
 
 def allowed(
-    document: bytes | None, request: AccessRequest, is_owner: bool = False, acl: CannedAcl = CannedAcl.PRIVATE
+    document: bytes | None, request: AccessRequest, is_owner: bool = False, acl: Decision = Decision.SILENT
 ) -> bool:
-    return is_allowed(request, is_owner=is_owner, policy=parse(document, "b") if document else None, acl=acl)
+    return bool(evaluate(NOBODY, request, Protection(is_owner, parse(document, "b") if document else None, acl)))
 
 
-DENY_ALL = document_of(statement(Effect="Deny", Action="s3:*", Resource=["arn:aws:s3:::b", "arn:aws:s3:::b/*"]))
 PUBLIC = document_of(statement())
 
 
@@ -259,21 +260,7 @@ def test_a_denial_counts_above_a_permission_the_owner_and_the_acl() -> None:
     both = document_of(statement(), statement(Effect="Deny"))
     assert not allowed(both, request())
     assert not allowed(both, request(), is_owner=True)
-    assert not allowed(both, request(), acl=CannedAcl.PUBLIC_READ)
-
-
-def test_no_policy_locks_its_bucket_for_ever() -> None:
-    for action in ("s3:GetBucketPolicy", "s3:PutBucketPolicy", "s3:DeleteBucketPolicy"):
-        assert allowed(DENY_ALL, request(action, None), is_owner=True)
-        assert not allowed(DENY_ALL, request(action, None))
-    assert not allowed(DENY_ALL, request("s3:DeleteBucket", None), is_owner=True)
-
-
-def test_public_read_lets_everyone_read_and_nobody_write() -> None:
-    reads = ["s3:GetObject", "s3:GetObjectVersion", "s3:ListBucket", "s3:ListBucketVersions"]
-    writes = ["s3:PutObject", "s3:DeleteObject", "s3:PutBucketPolicy", "s3:GetObjectAcl", "s3:PutObjectTagging"]
-    assert all(allowed(None, request(action), acl=CannedAcl.PUBLIC_READ) for action in reads)
-    assert not any(allowed(None, request(action), acl=CannedAcl.PUBLIC_READ) for action in writes)
+    assert not allowed(both, request(), acl=Decision.ALLOW)
 
 
 def test_a_permission_for_one_key_covers_no_other_key_and_no_anonymous_caller() -> None:
@@ -347,8 +334,9 @@ def test_all_conditions_must_hold_and_one_value_of_each() -> None:
 
 def test_a_context_fills_every_key_that_policies_may_name() -> None:
     everything = dict.fromkeys([key.rpartition(":")[2] for key in KEYS] + ["user-agent", "versionId"], "x")
+    everything |= {f"x-amz-{name}": "x" for name in everything}
     properties = RequestProperties(
-        "192.0.2.1", True, 1767225600, everything, everything, username="alice", auth_type="POST", copy_source="x"
+        "192.0.2.1", True, 1767225600, everything, everything, auth_type="POST", copy_source="x"
     )
     assert context(properties).keys() == KEYS
     assert context(properties)["aws:currenttime"] == "2026-01-01T00:00:00+00:00"
@@ -393,9 +381,10 @@ def test_a_context_fills_every_key_that_policies_may_name() -> None:
         document_of(statement(Resource="*")),
         document_of(statement(Resource="arn:aws:s3:::b/" + "k" * 2048)),
         document_of(statement(Resource=None)),
-        document_of(statement(Resource="arn:aws:s3:::b/${aws:username}/*")),
+        document_of(statement(Resource="arn:aws:s3:::b/${aws:usrname}/*")),
+        document_of(statement(Resource="arn:aws:s3:::b/${aws:username/*")),
         document_of(statement(Condition={"StringIs": {"s3:prefix": "a"}})),
-        document_of(statement(Condition={"ForAllValues:StringEquals": {"s3:prefix": "a"}})),
+        document_of(statement(Condition={"ForSomeValues:StringEquals": {"s3:prefix": "a"}})),
         document_of(statement(Condition={"StringEquals": {"s3:x-amz-unknown": "a"}})),
         document_of(statement(Condition={"StringEquals": {"s3:prefix": []}})),
         document_of(statement(Condition={"StringEquals": {"s3:prefix": None}})),
@@ -462,4 +451,4 @@ def test_whatever_is_sent_is_a_policy_or_refused(document: Any) -> None:
 def test_a_policy_is_public_if_it_allows_callers_that_it_does_not_name(statement: Json, public: bool) -> None:
     base = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::bucket/*"}
     document = json.dumps({"Statement": [base | statement]}).encode()
-    assert is_public(parse(document, "bucket")) is public
+    assert parse(document, "bucket").is_public is public

@@ -18,7 +18,7 @@ from impl.access.errors import (
     S3Error,
     SignatureDoesNotMatch,
 )
-from impl.access.tests.auth_rig import ALICE, KEY, Sent, verifier
+from impl.access.tests.auth_rig import ALICE, KEY, Sent, at_once, verifier
 from impl.access.tests.test_auth_clients import CALLS, KEYS, Call, Wire, client, received
 
 PARAMETERS: dict[str, dict[str, object]] = {
@@ -29,7 +29,9 @@ PARAMETERS: dict[str, dict[str, object]] = {
 
 
 def verified(sent: Sent, now_s: float, by: Verifier | None = None, bucket: str = "") -> Verified:
-    return (by or verifier()).verify(sent.method, sent.path, sent.query, sent.headers, now_s, bucket + sent.path)
+    return at_once(
+        (by or verifier()).verify(sent.method, sent.path, sent.query, sent.headers, now_s, bucket + sent.path)
+    )
 
 
 def signed(call: Call = CALLS["put"], key: str = "k") -> tuple[Sent, float]:
@@ -116,7 +118,11 @@ def test_what_is_signed_cannot_be_changed() -> None:
         ("", {b"authorization": b"AWS key"}, InvalidArgument),
         ("", {b"authorization": b"AWS nobody:c2ln", b"date": b"Fri, 24 May 2013 00:00:00 GMT"}, InvalidAccessKeyId),
         ("", {b"authorization": b"AWS nobody:c2ln"}, AccessDenied),
-        ("", {b"authorization": b"AWS nobody:c2ln", b"x-amz-security-token": b"t"}, InvalidToken),
+        (
+            "",
+            {b"authorization": b"AWS nobody:c2ln", b"x-amz-security-token": b"t", b"x-amz-date": b"20130524T000000Z"},
+            InvalidToken,
+        ),
         (f"AWSAccessKeyId={KEY}&Signature=x", {}, AccessDenied),
         (f"AWSAccessKeyId={KEY}&Signature=x&Expires=soon", {}, AccessDenied),
         (f"AWSAccessKeyId={KEY}&Signature=%FF&Expires=99999999999", {}, SignatureDoesNotMatch),

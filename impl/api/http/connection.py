@@ -272,6 +272,8 @@ class Connection(asyncio.Protocol):
     def _start(self, request: Request) -> None:
         edge = self._edge
         request.source_ip, request.is_tls = self.source_ip, self._is_tls
+        if edge.proxies is not None:
+            edge.proxies.resolve(request)
         self._current = request
         self._started_s = edge.clock.monotonic_s()
         self._status = self._sent_bytes = 0

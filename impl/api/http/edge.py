@@ -12,6 +12,7 @@ from impl.api.http.body import Unread
 from impl.api.http.exchange import Answer, Operation, Request, error_answer
 from impl.api.http.in_progress import InProgress
 from impl.api.http.limits import HttpLimits
+from impl.api.http.proxies import TrustedProxies
 from impl.errors import AmberioError
 
 if TYPE_CHECKING:
@@ -86,8 +87,10 @@ class Edge:
         refusal: Refusal = refusal_in_json,
         vital: Collection[str] = (),
         upgrades_tls: bool = False,
+        proxies: TrustedProxies | None = None,
     ) -> None:
         self.hot = hot
+        self.proxies = proxies
         self.tornado = tornado
         self.observer = observer
         self.clock = clock

@@ -10,6 +10,8 @@ import msgspec
 import structlog
 
 from impl.access.bucket import Bucket
+from impl.access.credentials import ANONYMOUS
+from impl.access.denials import Denied
 from impl.api.http.body import BodyStream
 from impl.api.node_face import Written
 from impl.errors import AmberioError, InternalError, MethodNotAllowed, TooLarge
@@ -47,8 +49,25 @@ class Request:
     """
 
     __slots__ = (
-        "account", "body", "bucket", "error_code", "headers", "is_tls", "keep_alive", "may", "method", "operation",
-        "path", "query", "refusal", "request_id", "source_ip", "span", "version", "written",
+        "account",
+        "body",
+        "bucket",
+        "error_code",
+        "headers",
+        "identity",
+        "is_tls",
+        "keep_alive",
+        "may",
+        "method",
+        "operation",
+        "path",
+        "query",
+        "refusal",
+        "request_id",
+        "source_ip",
+        "span",
+        "version",
+        "written",
     )  # fmt: skip
 
     def __init__(self, method: str, path: str, query: str, headers: dict[bytes, bytes], request_id: str) -> None:
@@ -63,6 +82,7 @@ class Request:
         self.refusal: AmberioError | None = None
         self.source_ip = ""
         self.account = ""
+        self.identity = ANONYMOUS
         self.bucket: Bucket | None = None
         self.may: Callable[[str, str], bool] | None = None
         self.is_tls = False
@@ -154,6 +174,8 @@ def error_answer(error: AmberioError, request_id: str, headers: HeaderPairs = ()
         headers += (("x-amberio-outcome", error.outcome),)
     if error.retry_after_s is not None:
         headers += (("Retry-After", str(error.retry_after_s)),)
+    if isinstance(error, Denied):
+        headers += error.headers
     if isinstance(error, MethodNotAllowed):
         headers += (("Allow", ", ".join(error.allowed)),)
     text = str(error) or (type(error).__doc__ or error.code).strip().splitlines()[0]

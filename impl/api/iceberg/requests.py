@@ -94,6 +94,7 @@ def check_may(request: Request, levels: Levels, name: str, *actions: str) -> Non
 def check_location(request: Request, location: str, directory: str) -> None:
     """Raises Forbidden if a client other than the bucket's owner names files outside a directory."""
     is_owner = request.bucket is not None and request.account != "" and request.bucket.owner == request.account
+    is_owner &= request.identity.principal.is_account
     if request.may is not None and not is_owner and not f"{location}/".startswith(directory):
         raise Forbidden(f"only the owner of the bucket may use {location[:200]} here; use a location below {directory}")
 

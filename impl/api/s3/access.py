@@ -1,26 +1,27 @@
 """S3 access control: every request passes `Access.admit` before its operation starts.
 
 The row of each operation (`operations.py`) names the permission that it needs; some headers add others, which are here.
-`impl/access/authorizer.py` decides who has them. If only an object's ACL allows a read, the operation runs on a view of
-the node that shows only public objects (`public_only`), so the head that is checked is also the head that is served.
+`impl/access/authorizer.py` decides who has them. If that depends on an object's ACL or tags, the operation runs on a
+view of the node that decides again at each read (`checked_view`), so the head that is checked is the head that is used.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, Final, cast
 
 import msgspec
 
 from impl.access.actions import action_on
-from impl.access.authorizer import Authorizer, check_owner
-from impl.access.policy_conditions import RequestProperties
+from impl.access.arns import resource_of
+from impl.access.authorizer import NEW_OBJECT, Authorizer, check_owner, require
+from impl.access.policy_conditions import REQUESTED_TAG
 from impl.api.node_face import Listing, ObjectNode
 from impl.api.s3 import versions
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.call import Call, object_path
-from impl.api.s3.wire import metadata
+from impl.api.s3.wire import acls, metadata, xml_requests
 from impl.api.s3.wire.errors import AccessDenied, InvalidRequest, NoSuchKey, NoSuchVersion, S3Error
 from impl.api.s3.wire.names import CopySource, copy_source
-from impl.api.s3.wire.shapes import CannedAcl
+from impl.api.s3.wire.tags import OBJECT_TAGS_MAX, tags_of_header
 from impl.doors import Clock
 from impl.model import Head
 
@@ -30,45 +31,63 @@ Place = tuple[str, str, str]
 OF_EACH: Final = "each object"
 """For operations that check each object separately with `Call.may`, such as DeleteObjects."""
 OF_ANY_KEY: Final = "any key"
-"""For operations on no existing bucket: every key may use them."""
+"""For operations on no existing bucket: the keys of every account may use them, and users whose policies allow it."""
 
 _READ: Final = "s3:GetObject"
 _WRITE: Final = "s3:PutObject"
+_TAG: Final = "s3:PutObjectTagging"
 _FOR_HEADERS: Final = {
     "if-match": _READ,  # a refusal reveals the object's etag
-    "x-amz-acl": "s3:PutObjectAcl",
-    "x-amz-tagging": "s3:PutObjectTagging",
+    **dict.fromkeys(acls.HEADERS, "s3:PutObjectAcl"),
+    "x-amz-tagging": _TAG,
 }
 """What a write needs beside its own permission if it has these headers."""
 _OWNER_EXPECTED: Final = "x-amz-expected-bucket-owner"
 _SOURCE_OWNER_EXPECTED: Final = "x-amz-source-expected-bucket-owner"
 
 
-class Admitted(msgspec.Struct, frozen=True):
-    """An authorised request.
+class Deferred(msgspec.Struct, frozen=True):
+    """A permission that depends on the ACL or the tags of an object; `version_id` is None for its current version."""
 
-    `public_only` lists objects that it may read only if they are public, each as a path and a version id (None: the
-    current version). `hides_absence`: the client lacks the right to list some bucket that it reads from, so a missing
-    object must look like a forbidden one.
-    """
-
-    call: Call
-    public_only: tuple[tuple[str, str | None], ...] = ()
+    authorizer: Authorizer
+    action: str
+    key: str
+    version_id: str | None
 
     @property
-    def hides_absence(self) -> bool:
-        authorizers = [authorizer for authorizer in (self.call.authorizer, self.call.source) if authorizer is not None]
-        return not all(authorizer.may("s3:ListBucket") for authorizer in authorizers)
+    def path(self) -> str:
+        """The path of the object's register."""
+        return object_path(self.authorizer.bucket.name, self.key)
+
+    def check(self, head: Head | None) -> None:
+        """Raises AccessDenied unless this head allows it. Only a client that may list can learn that there is none."""
+        seen = head if head is None or self.version_id is None else head.at(versions.read(self.version_id))
+        if seen is not None and not (seen.deleted and self.version_id is None):
+            self.authorizer.require(self.action, self.key, self.version_id, stored=metadata.for_access(seen.attributes))
+        elif not self.authorizer.may("s3:ListBucket"):
+            self.authorizer.require(self.action, self.key, self.version_id)
+
+
+class Admitted(msgspec.Struct, frozen=True):
+    """A request that is authorised, except for its `deferred` permissions."""
+
+    call: Call
+    deferred: tuple[Deferred, ...] = ()
 
     def masked(self, error: S3Error) -> S3Error:
-        """The error to send instead of this one."""
-        return AccessDenied() if isinstance(error, NoSuchKey | NoSuchVersion) and self.hides_absence else error
+        """The error to send instead: without the right to list, a missing object must look like a forbidden one."""
+        if isinstance(error, NoSuchKey | NoSuchVersion):
+            for authorizer in filter(None, (self.call.authorizer, self.call.source)):
+                if not authorizer.may("s3:ListBucket"):
+                    return authorizer.refusal(authorizer.decide("s3:ListBucket"))
+        return error
 
 
 class Access:
     """Authorises requests. `everybody_may_all` is the configuration's `s3.anonymous`."""
 
-    def __init__(self, buckets: Buckets, clock: Clock, everybody_may_all: bool) -> None:
+    def __init__(self, node: ObjectNode, buckets: Buckets, clock: Clock, everybody_may_all: bool) -> None:
+        self._node = node
         self._buckets = buckets
         self._clock = clock
         self._everybody_may_all = everybody_may_all
@@ -76,14 +95,11 @@ class Access:
     async def admit(self, call: Call, action: str) -> Admitted:
         """The authorised request for an operation that needs `action`, with its bucket.
 
-        Raises AccessDenied, NoSuchBucket, InvalidArgument for a bad source, and InvalidRequest if an anonymous read
-        overrides response headers.
+        Raises AccessDenied, NoSuchBucket, InvalidArgument for a bad source or ACL, and InvalidRequest if an anonymous
+        read overrides response headers.
         """
         if action == OF_ANY_KEY:
-            if call.verified.identity.anonymous and not self._may_all(call):
-                raise AccessDenied()
-            check_owner(_OWNER_EXPECTED, call.headers.get(_OWNER_EXPECTED), call.verified.identity.owner)
-            return Admitted(msgspec.structs.replace(call, may_all=self._may_all(call)))
+            return self._admit_to_account(call)
         if not self._may_all(call) and call.verified.identity.anonymous and _dresses_up(call):
             raise InvalidRequest("Request specific response headers cannot be used for anonymous GET requests.")
         source = call.headers.get("x-amz-copy-source") if action == _WRITE else None
@@ -92,37 +108,49 @@ class Access:
         call = msgspec.structs.replace(call, authorizer=authorizer)
         if action == OF_EACH:
             if not authorizer.could("s3:DeleteObject", "s3:DeleteObjectVersion"):
-                raise AccessDenied()
+                raise authorizer.refusal(authorizer.decide("s3:DeleteObject", "*"))
             return Admitted(call)
-        public: list[tuple[str, str | None]] = []
+        if action in (_WRITE, _TAG) and authorizer.tests(REQUESTED_TAG):
+            call = await _with_requested_tags(call, authorizer, action)
+        if action == _WRITE:
+            return await self._admit_to_write(call, authorizer, named)
+        deferred: tuple[Deferred, ...] = ()
         for needed, version in _needs(call, action):
-            if action == _READ:
-                public += _admit_to_read(authorizer, needed, call.key, version)
-            elif not authorizer.may(needed, call.target.key, version):
-                raise AccessDenied()
-        if named is not None:
-            reader = await self._authorizer(call, named.bucket, named, _SOURCE_OWNER_EXPECTED)
-            needed = action_on(_READ, named.version_id)
-            public += _admit_to_read(reader, needed, named.key, named.version_id)
-            call = msgspec.structs.replace(call, source=reader)
-        return Admitted(call, tuple(public))
+            deferred += _admit(authorizer, needed, call.target.key, version)
+        for each in () if action == _READ else deferred:  # other operations may act, or refuse, before they read
+            each.check(await self._node.head(each.path))
+        return Admitted(call, deferred)
+
+    def _admit_to_account(self, call: Call) -> Admitted:
+        """CreateBucket; and ListBuckets, which shows each caller what it may see."""
+        identity, may_all = call.verified.identity, self._may_all(call)
+        if identity.anonymous and not may_all:
+            raise AccessDenied()
+        check_owner(_OWNER_EXPECTED, call.headers.get(_OWNER_EXPECTED), identity.owner)
+        if call.target.bucket is not None and not may_all:
+            for action in _needs_to_create(call):
+                require(identity, action, resource_of(call.bucket), call.properties(self._clock.now_ms()))
+        return Admitted(msgspec.structs.replace(call, may_all=may_all))
+
+    async def _admit_to_write(self, call: Call, authorizer: Authorizer, source: CopySource | None) -> Admitted:
+        authorizer.require(_WRITE, call.key)
+        if not _FOR_HEADERS.keys().isdisjoint(call.headers) or authorizer.bucket.documents.ownership:
+            for also in (also for header, also in _FOR_HEADERS.items() if header in call.headers):
+                authorizer.require(also, call.key, stored=None if also == _READ else NEW_OBJECT)
+            acl = acls.of_new_object(call.headers, authorizer.bucket, call.verified.identity.owner)
+            call = msgspec.structs.replace(call, acl=acl)
+        if source is None:
+            return Admitted(call)
+        reader = await self._authorizer(call, source.bucket, source, _SOURCE_OWNER_EXPECTED)
+        deferred = _admit(reader, action_on(_READ, source.version_id), source.key, source.version_id)
+        return Admitted(msgspec.structs.replace(call, source=reader), deferred)
 
     async def _authorizer(self, call: Call, name: str, source: CopySource | None, expected: str) -> Authorizer:
         """The authorizer for a bucket. Raises AccessDenied if the header `expected` names another owner."""
-        identity, request = call.verified.identity, call.request
         bucket = await self._buckets.require(name)
         check_owner(expected, call.headers.get(expected), bucket.owner)
-        properties = RequestProperties(
-            request.source_ip,
-            request.is_tls,
-            self._clock.now_ms() // 1000,
-            call.headers,
-            call.arguments,
-            None if identity.anonymous else identity.name,
-            call.verified.kind.value or None,
-            None if source is None else f"{source.bucket}/{source.key}",
-        )
-        return Authorizer(identity, bucket, properties, may_all=self._may_all(call))
+        properties = call.properties(self._clock.now_ms(), None if source is None else f"{source.bucket}/{source.key}")
+        return Authorizer(call.verified.identity, bucket, properties, may_all=self._may_all(call))
 
     def _may_all(self, call: Call) -> bool:
         return self._everybody_may_all or call.verified.identity.root
@@ -141,52 +169,61 @@ def _needs(call: Call, action: str) -> Sequence[tuple[str, str | None]]:
         needs.append((action_on(_READ, version), version))
     if action == "s3:DeleteObject" and call.headers.get("if-match", "*") != "*":
         needs.append((_READ, None))
-    if action == _WRITE:
-        needs += [(also, None) for header, also in _FOR_HEADERS.items() if header in call.headers]
     return needs
 
 
-def _admit_to_read(
-    authorizer: Authorizer, action: str, key: str, version_id: str | None
-) -> Sequence[tuple[str, str | None]]:
-    """Authorise a read. Returns the objects that may be read only if they are public. Raises AccessDenied."""
+def _needs_to_create(call: Call) -> Iterator[str]:
+    """The permissions for CreateBucket, whose headers can also configure the bucket."""
+    yield "s3:CreateBucket"
+    if any(call.headers.get(header, "private") != "private" for header in acls.HEADERS):
+        yield "s3:PutBucketAcl"
+    if acls.OWNERSHIP in call.headers:
+        yield "s3:PutBucketOwnershipControls"
+    if call.headers.get("x-amz-bucket-object-lock-enabled", "").lower() == "true":
+        yield from ("s3:PutBucketObjectLockConfiguration", "s3:PutBucketVersioning")
+
+
+async def _with_requested_tags(call: Call, authorizer: Authorizer, action: str) -> Call:
+    """Show the tags that a request sets to the policies that test them."""
+    is_inherited = "x-amz-copy-source" in call.headers and metadata.takes_tags(call.headers)
+    tags = tags_of_header("" if is_inherited else call.headers.get("x-amz-tagging", ""))
+    if action == _TAG:
+        call = msgspec.structs.replace(call, read_ahead=await call.document())
+        tags = xml_requests.tagging(await call.document(), OBJECT_TAGS_MAX)
+    authorizer.learn_tags(tags)
+    return call
+
+
+def _admit(authorizer: Authorizer, action: str, key: str | None, version_id: str | None) -> tuple[Deferred, ...]:
+    """Check a permission, or defer it if it depends on the object. Raises AccessDenied."""
     if authorizer.may(action, key, version_id):
         return ()
-    if not authorizer.may_if_public(action, key, version_id):
-        raise AccessDenied()
-    return ((object_path(authorizer.bucket.name, key), version_id),)
+    if key is None or not authorizer.depends_on_object(action, key, version_id):
+        raise authorizer.refusal(authorizer.decide(action, key, version_id))
+    return (Deferred(authorizer, action, key, version_id),)
 
 
-def public_only(node: ObjectNode, shown: Sequence[tuple[str, str | None]]) -> ObjectNode:
-    """A view of the node in which these objects and versions can be read only if their ACL is public-read."""
-    return cast(ObjectNode, _PublicOnly(node, shown))
+def checked_view(node: ObjectNode, deferred: Sequence[Deferred]) -> ObjectNode:
+    """A view of the node that checks these permissions against each head of their objects that is read."""
+    return cast(ObjectNode, _CheckedView(node, deferred))
 
 
-class _PublicOnly:
+class _CheckedView:
     """Passes everything to the node except `head` and `list`."""
 
-    def __init__(self, node: ObjectNode, shown: Sequence[tuple[str, str | None]]) -> None:
+    def __init__(self, node: ObjectNode, deferred: Sequence[Deferred]) -> None:
         self._node = node
-        self._shown = shown
+        self._deferred = deferred
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._node, name)
 
     async def head(self, path: str) -> Head | None:
         head = await self._node.head(path)
-        for version_id in (version_id for shown, version_id in self._shown if shown == path):
-            _check_public(head, version_id)
+        for each in self._deferred:
+            if each.path == path:
+                each.check(head)
         return head
 
     async def list(self, *_: object) -> Listing:
-        raise AccessDenied()
-
-
-def _check_public(head: Head | None, version_id: str | None) -> None:
-    if head is None:
-        return
-    seen = head if version_id is None else head.at(versions.read(version_id))
-    if seen is None or (seen.deleted and version_id is None):
-        return  # nothing to read; the operation reports that itself
-    if metadata.acl_of(seen.attributes) is not CannedAcl.PUBLIC_READ:
         raise AccessDenied()

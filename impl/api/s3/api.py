@@ -11,10 +11,10 @@ import structlog
 from impl.access.auth import Verified, Verifier
 from impl.access.credentials import KeyRing
 from impl.api.encryption.service import Encryption
-from impl.api.http.exchange import Answer, Operation, Request, error_answer
+from impl.api.http.exchange import Answer, Handler, Operation, Request, error_answer
 from impl.api.http.routes import Route
 from impl.api.node_face import ObjectNode
-from impl.api.s3.access import Access, Admitted, Place, public_only
+from impl.api.s3.access import Access, Admitted, Place, checked_view
 from impl.api.s3.bucket.bucket_guard import BucketGuard
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.bucket.cross_origin import CrossOrigin
@@ -47,7 +47,10 @@ log = structlog.get_logger(__name__)
 
 
 class S3Api:
-    """The S3 API of one node. Without keys in `verifier` all is denied, unless `settings.anonymous` is set."""
+    """The S3 API of one node. Without keys in `verifier` all is denied, unless `settings.anonymous` is set.
+
+    `iam` answers the requests of AWS's query protocol, which share the URL `/` with ListBuckets.
+    """
 
     def __init__(
         self,
@@ -56,16 +59,18 @@ class S3Api:
         verifier: Verifier | None,
         clock: Clock,
         *,
+        iam: Handler | None = None,
         encryption: Encryption | None = None,
     ) -> None:
         self._node = node
+        self._iam = iam
         self._settings = settings
         self._clock = clock
         self._verifier = verifier or Verifier(KeyRing(), settings.region, settings.simple_keys)
         self._buckets = Buckets(node, clock, settings.region, self._verifier.keys)
         self._websites = Websites(self._buckets, settings.website_domains, self._answer)
         self._cross_origin = CrossOrigin(self._buckets, self._bucket_of)
-        self._access = Access(self._buckets, clock, settings.anonymous)
+        self._access = Access(node, self._buckets, clock, settings.anonymous)
         self._keys = ObjectKeys(encryption or Encryption.without_keys(node), settings.customer_keys_without_tls)
         self._handlers = Handlers(node, self._buckets, clock, settings.part_bytes_min, self._keys)
 
@@ -121,6 +126,7 @@ class S3Api:
 
     def refusal(self, request: Request, error: Exception) -> Answer:
         """An error answer in S3's format."""
+        self._verifier.add_reference(error, request.request_id)
         reply = answer(error)
         request.error_code = reply.code
         headers = tuple((name.title() if not name.startswith("x-") else name, value) for name, value in reply.headers)
@@ -138,13 +144,15 @@ class S3Api:
             return await self._websites.answer(request, site)
         about = target(headers.get("host", ""), request.path, self._settings.domains)
         arguments = query_arguments(request.query)
+        if about.bucket is None and self._iam is not None and (request.method == "POST" or "Action" in arguments):
+            return await self._iam(request)
         headers = moved_to_query(arguments) | headers
         row = operation_of(request, about, headers, arguments)
         request.operation = row.metric
         if row.place == FORM:
             call = await self._form_call(request, about)
         else:
-            call = Call(request, about, arguments, headers, self._verified(request))
+            call = Call(request, about, arguments, headers, await self._verified(request))
         is_account(call.verified.identity.owner)
         given = call.headers
         if row.name in locks.IN_DOCUMENT:
@@ -160,13 +168,15 @@ class S3Api:
             raise admitted.masked(error) from None
         return Answer(served.status, served.headers + charge, served.body, served.length) if charge else served
 
-    def _verified(self, request: Request) -> Verified:
+    async def _verified(self, request: Request) -> Verified:
         self._require_keys()
         now_s = self._clock.now_ms() / 1000
         domains = self._settings.domains
         bucket = bucket_of_host(request.header(b"host") or "", domains) if domains else None
         resource = request.path if bucket is None else f"/{bucket}{request.path}"
-        return self._verifier.verify(request.method, request.path, request.query, request.headers, now_s, resource)
+        return await self._verifier.verify(
+            request.method, request.path, request.query, request.headers, now_s, resource
+        )
 
     async def _form_call(self, request: Request, about: Target) -> Call:
         """The call for a form upload: with the form's key, its fields as headers, and the signer of its policy."""
@@ -194,9 +204,9 @@ class S3Api:
 
     def _handlers_for(self, admitted: Admitted) -> Handlers:
         """The handlers, on a view of the node that shows only what the request may read."""
-        if not admitted.public_only:
+        if not admitted.deferred:
             return self._handlers
-        node = public_only(self._node, admitted.public_only)
+        node = checked_view(self._node, admitted.deferred)
         return Handlers(node, self._buckets, self._clock, self._settings.part_bytes_min, self._keys)
 
 

@@ -9,10 +9,12 @@ from urllib.parse import unquote_to_bytes
 
 import msgspec
 
+from impl.access.acl import PRIVATE, Acl
+from impl.access.arns import canonical_user_id
 from impl.access.auth import Verified
 from impl.access.authorizer import Authorizer
 from impl.access.bucket import Bucket
-from impl.access.credentials import canonical_user_id
+from impl.access.policy_conditions import RequestProperties
 from impl.api.encryption.envelope import DataKey
 from impl.api.http.exchange import Answer, HeaderPairs, Request
 from impl.api.s3.wire.bodies import CheckedBody
@@ -47,6 +49,10 @@ class Call(msgspec.Struct, frozen=True):
     may_all: bool = False
     form: FormUpload | None = None
     source: Authorizer | None = None
+    acl: Acl = PRIVATE
+    """The ACL of the object that the request writes."""
+    read_ahead: bytes | None = None
+    """The body, if access control had to read it."""
     data_key: DataKey | None = None
     """Encrypts what the request writes (`object/object_keys.py`)."""
 
@@ -58,8 +64,16 @@ class Call(msgspec.Struct, frozen=True):
 
     def require(self, action: str, key: str, version_id: str | None = None, if_match: str | None = None) -> None:
         """Raises AccessDenied unless the requester may do this to an object; for requests with several of them."""
-        if self.authorizer is None or not self.authorizer.may(action, key, version_id, if_match):
+        if self.authorizer is None:
             raise AccessDenied()
+        self.authorizer.require(action, key, version_id, if_match)
+
+    def properties(self, now_ms: int, copy_source: str | None = None) -> RequestProperties:
+        """What the conditions of policies can test."""
+        request, kind = self.request, self.verified.kind.value or None
+        return RequestProperties(
+            request.source_ip, request.is_tls, now_ms // 1000, self.headers, self.arguments, kind, copy_source
+        )
 
     def may(self, action: str, key: str, version_id: str | None = None) -> bool:
         """May the requester do this to an object of the bucket?"""
@@ -115,7 +129,7 @@ class Call(msgspec.Struct, frozen=True):
 
     async def document(self, required: bool = True, is_described: bool = True) -> bytes:
         """The whole of a small body. Raises MissingRequestBody if it is required but empty."""
-        body = await self.body(is_described=is_described).read_all(XML_BYTES_MAX)
+        body = self.read_ahead or await self.body(is_described=is_described).read_all(XML_BYTES_MAX)
         if required and not body:
             raise MissingRequestBody()
         return body

@@ -15,6 +15,7 @@ from impl.api.s3.access import OF_ANY_KEY, OF_EACH, Place
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.bucket.configuration import Configuration
 from impl.api.s3.bucket.lists import Lists
+from impl.api.s3.bucket.permissions import Permissions
 from impl.api.s3.bucket.properties import Properties
 from impl.api.s3.bucket.rules import Rules
 from impl.api.s3.call import Call, xml_answer
@@ -38,19 +39,16 @@ from impl.api.s3.wishes import (
     EVENT_HOLDS,
     EVENT_RETENTION,
     GRANTEE,
-    GRANTS,
     GRANTS_BY_MAIL,
     IN_DIRECTORIES,
     LOCK_TOKEN,
     LOCKED_OUT,
     MFA,
     MFA_DELETE,
-    NAMESPACES,
     NO_ANNOTATIONS,
     NO_PAGES,
     OTHER_CHECKSUMS,
     OTHER_PART_CHECKSUMS,
-    OWNERSHIP,
     RESTORED,
     Inputs,
     Wishes,
@@ -67,6 +65,7 @@ class Handlers:
         self.buckets = buckets
         self.configuration = Configuration(node, buckets, clock)
         self.properties = Properties(self.configuration)
+        self.permissions = Permissions(self.configuration)
         self.lists = Lists(node)
         self.objects = Objects(node, buckets, keys)
         self.attributes = ObjectAttributes(self.objects)
@@ -141,8 +140,10 @@ def _none_of(kind: str, sub_resource: str, root: str) -> tuple[Row, ...]:
     )
 
 
+_GRANTS: Final = "x-amz-acl x-amz-grant-full-control x-amz-grant-read x-amz-grant-read-acp x-amz-grant-write-acp"
 _STORED: Final = (
-    "cache-control content-disposition content-encoding content-language content-type expires x-amz-meta-* x-amz-acl "
+    "cache-control content-disposition content-encoding content-language content-type expires x-amz-meta-* "
+    f"{_GRANTS} "
     "x-amz-storage-class x-amz-tagging x-amz-website-redirect-location "
     "x-amz-object-lock-mode x-amz-object-lock-retain-until-date x-amz-object-lock-legal-hold " + " ".join(sse.OF_WRITES)
 )
@@ -159,7 +160,7 @@ _SOURCE: Final = (
     "x-amz-copy-source-if-modified-since x-amz-copy-source-if-unmodified-since x-amz-source-expected-bucket-owner "
     + " ".join(sse.SOURCE)
 )
-_ACL: Final = f"x-amz-acl Owner/ID AccessControlList/Grant/Permission {GRANTEE}ID {GRANTEE}URI"
+_ACL: Final = f"{_GRANTS} x-amz-grant-write Owner/ID AccessControlList/Grant/Permission {GRANTEE}ID {GRANTEE}URI"
 _TAGS: Final = "TagSet/Tag/Key TagSet/Tag/Value"
 _CORS_RULE: Final = (
     "CORSRule/ID CORSRule/AllowedHeader CORSRule/AllowedMethod CORSRule/AllowedOrigin CORSRule/ExposeHeader "
@@ -193,8 +194,9 @@ ROWS: Final = (
         "CreateBucket",
         "PUT bucket",
         lambda on: on.buckets.create,
-        "LocationConstraint Tags/Tag/Key Tags/Tag/Value x-amz-bucket-object-lock-enabled x-amz-acl",
-        refuses=(GRANTS, OWNERSHIP, NAMESPACES, IN_DIRECTORIES),
+        f"{_GRANTS} x-amz-grant-write x-amz-object-ownership x-amz-bucket-namespace "
+        "LocationConstraint Tags/Tag/Key Tags/Tag/Value x-amz-bucket-object-lock-enabled",
+        refuses=(IN_DIRECTORIES,),
         needs=OF_ANY_KEY,
     ),
     _row("HeadBucket", "HEAD bucket", lambda on: on.buckets.head, needs="s3:ListBucket"),
@@ -241,19 +243,51 @@ ROWS: Final = (
         (MFA,),
         (MFA_DELETE,),
     ),
-    _row("GetBucketAcl", "GET bucket acl", lambda on: on.configuration.acl),
+    _row("GetBucketAcl", "GET bucket acl", lambda on: on.permissions.acl),
     _row(
         "PutBucketAcl",
         "PUT bucket acl",
-        lambda on: on.configuration.put_acl,
+        lambda on: on.permissions.put_acl,
         _ACL,
         (DISPLAYED,),
-        (GRANTS, GRANTS_BY_MAIL),
+        (GRANTS_BY_MAIL,),
     ),
-    _row("GetBucketPolicy", "GET bucket policy", lambda on: on.configuration.policy),
-    _row("PutBucketPolicy", "PUT bucket policy", lambda on: on.configuration.put_policy, "body", (LOCKED_OUT,)),
-    _row("DeleteBucketPolicy", "DELETE bucket policy", lambda on: on.configuration.delete_policy),
-    _row("GetBucketPolicyStatus", "GET bucket policyStatus", lambda on: on.configuration.policy_status),
+    _row("GetBucketPolicy", "GET bucket policy", lambda on: on.permissions.policy),
+    _row("PutBucketPolicy", "PUT bucket policy", lambda on: on.permissions.put_policy, "body", (LOCKED_OUT,)),
+    _row("DeleteBucketPolicy", "DELETE bucket policy", lambda on: on.permissions.delete_policy),
+    _row("GetBucketPolicyStatus", "GET bucket policyStatus", lambda on: on.permissions.policy_status),
+    _row(
+        "GetPublicAccessBlock",
+        "GET bucket publicAccessBlock",
+        lambda on: on.permissions.block,
+        needs="s3:GetBucketPublicAccessBlock",
+    ),
+    _row(
+        "PutPublicAccessBlock",
+        "PUT bucket publicAccessBlock",
+        lambda on: on.permissions.put_block,
+        "BlockPublicAcls IgnorePublicAcls BlockPublicPolicy RestrictPublicBuckets",
+        needs="s3:PutBucketPublicAccessBlock",
+    ),
+    _row(
+        "DeletePublicAccessBlock",
+        "DELETE bucket publicAccessBlock",
+        lambda on: on.permissions.delete_block,
+        needs="s3:PutBucketPublicAccessBlock",
+    ),
+    _row("GetBucketOwnershipControls", "GET bucket ownershipControls", lambda on: on.permissions.ownership),
+    _row(
+        "PutBucketOwnershipControls",
+        "PUT bucket ownershipControls",
+        lambda on: on.permissions.put_ownership,
+        "Rule/ObjectOwnership",
+    ),
+    _row(
+        "DeleteBucketOwnershipControls",
+        "DELETE bucket ownershipControls",
+        lambda on: on.permissions.delete_ownership,
+        needs="s3:PutBucketOwnershipControls",
+    ),
     _row("GetBucketCors", "GET bucket cors", lambda on: on.configuration.cors, needs="s3:GetBucketCORS"),
     _row(
         "PutBucketCors", "PUT bucket cors", lambda on: on.configuration.put_cors, _CORS_RULE, needs="s3:PutBucketCORS"
@@ -325,13 +359,6 @@ ROWS: Final = (
         needs="s3:GetLifecycleConfiguration",
     ),
     _row(
-        "GetPublicAccessBlock",
-        "GET bucket publicAccessBlock",
-        _unset(errors.NoSuchPublicAccessBlockConfiguration),
-        needs="s3:GetBucketPublicAccessBlock",
-    ),
-    _row("GetBucketOwnershipControls", "GET bucket ownershipControls", _unset(errors.OwnershipControlsNotFound)),
-    _row(
         "GetBucketReplication",
         "GET bucket replication",
         _unset(errors.ReplicationConfigurationNotFound),
@@ -352,7 +379,7 @@ ROWS: Final = (
         "PUT object",
         lambda on: on.objects.put,
         f"body content-length if-match if-none-match {_STORED}",
-        refuses=(APPENDING, EVENT_HOLDS, GRANTS, OTHER_CHECKSUMS),
+        refuses=(APPENDING, EVENT_HOLDS, OTHER_CHECKSUMS),
     ),
     _row(
         "CopyObject",
@@ -361,7 +388,7 @@ ROWS: Final = (
         f"if-match if-none-match {_STORED} {_SOURCE} x-amz-checksum-algorithm x-amz-metadata-directive "
         "x-amz-tagging-directive",
         (NO_ANNOTATIONS,),
-        (EVENT_HOLDS, GRANTS),
+        (EVENT_HOLDS,),
         given="x-amz-copy-source",
         needs="s3:PutObject",
     ),
@@ -370,7 +397,7 @@ ROWS: Final = (
         "POST bucket",
         lambda on: on.posts.post,
         f"body {_STORED}",
-        refuses=(EVENT_HOLDS, GRANTS),
+        refuses=(EVENT_HOLDS,),
         needs="s3:PutObject",
     ),
     _row(
@@ -394,7 +421,7 @@ ROWS: Final = (
         lambda on: on.amendments.put_acl,
         f"?versionId {_ACL}",
         (DISPLAYED,),
-        (GRANTS, GRANTS_BY_MAIL),
+        (GRANTS_BY_MAIL,),
     ),
     _row(
         "SelectObjectContent",
@@ -440,7 +467,7 @@ ROWS: Final = (
         "POST object uploads",
         lambda on: on.multipart.create,
         f"{_STORED} x-amz-checksum-algorithm x-amz-checksum-type",
-        refuses=(EVENT_HOLDS, GRANTS),
+        refuses=(EVENT_HOLDS,),
         needs="s3:PutObject",
     ),
     _row(

@@ -15,11 +15,11 @@ from typing import Final
 import msgspec
 
 from impl.api.s3.wire.errors import (
-    AccessControlListNotSupported,
     InvalidArgument,
     InvalidRequest,
     NotImplementedByS3,
     S3Error,
+    UnresolvableGrantByEmailAddress,
 )
 from impl.api.s3.wire.metadata import header_text
 
@@ -68,16 +68,9 @@ EVENT_HOLDS: Final = Wishes(
 )
 EVENT_RETENTION: Final = Wishes(("EventHold/*", "EventHoldDuration/*"), EVENT_HOLDS.why)
 DEFAULT_EVENT_HOLD: Final = Wishes(("Rule/DefaultRetention/DefaultEventHold/*",), EVENT_HOLDS.why)
-GRANTS: Final = Wishes(
-    _named("x-amz-grant-", "full-control read read-acp write write-acp"),
-    "only the ACLs private and public-read are kept; a bucket policy can grant anything",
-    AccessControlListNotSupported,
+GRANTS_BY_MAIL: Final = Wishes(
+    (f"{GRANTEE}EmailAddress",), "accounts have no e-mail addresses", UnresolvableGrantByEmailAddress
 )
-GRANTS_BY_MAIL: Final = Wishes((f"{GRANTEE}EmailAddress",), GRANTS.why, GRANTS.error)
-OWNERSHIP: Final = Wishes(
-    ("x-amz-object-ownership",), "all objects belong to the bucket's owner, and the ACL public-read counts"
-)
-NAMESPACES: Final = Wishes(("x-amz-bucket-namespace",), "all buckets share one namespace", but="global")
 APPENDING: Final = Wishes(("x-amz-write-offset-bytes",), "objects are written as a whole")
 OTHER_CHECKSUMS: Final = Wishes(
     _named("x-amz-checksum-", "sha512 md5 xxhash64 xxhash3 xxhash128"),

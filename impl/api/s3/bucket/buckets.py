@@ -3,12 +3,15 @@
 `bucket.py` defines the content of the register, `configuration.py` the settings of its owner.
 """
 
-from collections.abc import Sequence
+import re
+from collections.abc import Callable, Sequence
 from typing import Final
 
 import msgspec
 
 from impl.access import bucket as registers
+from impl.access.arns import S3_ARN, account_id
+from impl.access.authorizer import Authorizer, decide, not_authorized
 from impl.access.bucket import START, Bucket, Documents
 from impl.access.credentials import KeyRing
 from impl.api.http.exchange import Answer
@@ -17,7 +20,7 @@ from impl.api.s3.bucket import listing
 from impl.api.s3.bucket.bucket_guard import BucketGuard
 from impl.api.s3.call import Call, owner_of, xml_answer
 from impl.api.s3.path_queues import PathQueues
-from impl.api.s3.wire import metadata, shapes, xml, xml_requests
+from impl.api.s3.wire import acls, shapes, xml, xml_requests
 from impl.api.s3.wire.errors import (
     BucketAlreadyExists,
     BucketAlreadyOwnedByYou,
@@ -36,6 +39,8 @@ from impl.rules.object_lock import ObjectLockConfiguration
 RESERVED: Final = frozenset({"internal"})
 """Names that are the start of another API's URLs."""
 BUCKETS_AT_ONCE_MAX: Final = 1000
+_NAMESPACE: Final = "x-amz-bucket-namespace"
+_OF_AN_ACCOUNT: Final = re.compile("-[0-9]{12}-.+-an$")
 _ABSENT: Final = Condition("absent")
 
 
@@ -64,7 +69,7 @@ class Buckets:
             raise InvalidBucketName(
                 f"The specified bucket is not valid: {name!r} is the start of another API's URLs.", BucketName=name
             )
-        acl = metadata.acl_of_request(call.headers)
+        self._check_namespace(call)
         configuration = xml_requests.create_bucket_configuration(await call.document(required=False))
         region = configuration.location
         if region not in (None, self._region):
@@ -76,7 +81,8 @@ class Buckets:
         now_ms = self._clock.now_ms()
         creation_id = f"{now_ms:x}-{call.request.request_id}"
         documents = Documents(tags=check_tags(configuration.tags, BUCKET_TAGS_MAX), object_lock=_object_lock(call))
-        bucket = Bucket(name, now_ms, owner, self._region, acl=acl, documents=documents, creation_id=creation_id)
+        bucket = Bucket(name, now_ms, owner, self._region, documents=documents, creation_id=creation_id)
+        bucket = acls.of_new_bucket(call.headers, bucket)
         if documents.object_lock is not None:
             bucket = msgspec.structs.replace(bucket, versioning="Enabled")
         body = registers.body(bucket)
@@ -84,14 +90,23 @@ class Buckets:
             registers.path_of(name),
             Stored(body, (), len(body), creation_id),
             condition=_ABSENT,
-            write_id=call.write_id(region, acl, documents),
+            write_id=call.write_id(region, bucket.acl, bucket.documents),
             content_type="",
             attributes=registers.attributes(bucket),
         )
         if written.outcome == "refused":
-            await self._made_again(bucket, has_acl="x-amz-acl" in call.headers)
+            await self._made_again(bucket, has_acl=not call.headers.keys().isdisjoint(acls.HEADERS))
         call.request.written = written
         return Answer(200, (("Location", f"/{name}"),))
+
+    def _check_namespace(self, call: Call) -> None:
+        """As in S3's account regional namespace, names that end in `-ACCOUNT-REGION-an` are for that account alone."""
+        namespace = call.headers.get(_NAMESPACE, "global")
+        if namespace not in ("global", "account-regional"):
+            raise InvalidArgument(f"{_NAMESPACE} must be global or account-regional", ArgumentName=_NAMESPACE)
+        suffix = f"-{account_id(call.verified.identity.owner)}-{self._region}-an"
+        if (namespace != "global" or _OF_AN_ACCOUNT.search(call.bucket)) and not call.bucket.endswith(suffix):
+            raise InvalidBucketName(f"Names in this account's namespace end in {suffix}.", BucketName=call.bucket)
 
     async def adopt(self, name: str) -> bool:
         """Create an ownerless bucket for imported objects if there is none. False if the name is invalid."""
@@ -123,8 +138,9 @@ class Buckets:
         there = await self.require(wanted.name)
         if there.owner != wanted.owner:
             raise BucketAlreadyExists(BucketName=wanted.name)
-        has_all = (not has_acl or there.acl is wanted.acl) and wanted.documents.tags in ((), there.documents.tags)
+        has_all = (not has_acl or there.acl == wanted.acl) and wanted.documents.tags in ((), there.documents.tags)
         has_all &= wanted.documents.object_lock is None or there.documents.object_lock is not None
+        has_all &= wanted.documents.ownership in ("", there.documents.ownership)
         if self._region != "us-east-1" or not has_all:
             raise BucketAlreadyOwnedByYou(BucketName=wanted.name)
 
@@ -149,7 +165,7 @@ class Buckets:
             if not most:
                 raise InvalidArgument("max-buckets must be between 1 and 10000", ArgumentName="max-buckets")
         identity = call.verified.identity
-        buckets, more = await self._listed(prefix, after, most, None if call.may_all else identity.owner)
+        buckets, more = await self._listed(prefix, after, most, self._shown_to(call))
         if arguments.get("bucket-region", self._region) != self._region:
             buckets, more = (), False
         token = listing.encode_token(buckets[-1].name) if more else None
@@ -157,17 +173,30 @@ class Buckets:
         listed = shapes.ListedBuckets(owner_of(identity.owner), entries, prefix or None, token)
         return xml_answer(xml.list_buckets(listed))
 
+    def _shown_to(self, call: Call) -> Callable[[Bucket], bool]:
+        """Which buckets a caller sees. Without s3:ListAllMyBuckets, those that its own policies let it list."""
+        identity, properties = call.verified.identity, call.properties(self._clock.now_ms())
+        if call.may_all:
+            return lambda bucket: True
+        verdict = decide(identity, "s3:ListAllMyBuckets", f"{S3_ARN}*", properties)
+        if verdict.outcome == "explicitDeny":
+            raise not_authorized(identity.principal, identity.owner, verdict)
+        return lambda bucket: (
+            bucket.owner == identity.owner
+            and (bool(verdict) or Authorizer(identity, bucket, properties, may_all=False).may("s3:ListBucket"))
+        )
+
     async def _listed(
-        self, prefix: str, after: str | None, most: int | None, owner: str | None
+        self, prefix: str, after: str | None, most: int | None, is_shown: Callable[[Bucket], bool]
     ) -> tuple[Sequence[Bucket], bool]:
-        """The first `most` buckets of an owner (None: of all) after a name, and whether there are more."""
+        """The first `most` buckets to show after a name, and whether there are more."""
         buckets: Sequence[Bucket] = ()
         while most is None or len(buckets) <= most:
             page = await self._node.list(
                 START + prefix, BUCKETS_AT_ONCE_MAX, None if after is None else START + after, False
             )
             found = (self._of_account(registers.of_head(path.removeprefix(START), head)) for path, head in page.items)
-            buckets = (*buckets, *(bucket for bucket in found if owner in (None, bucket.owner)))
+            buckets = (*buckets, *filter(is_shown, found))
             if page.next_after is None:
                 break
             after = page.next_after.removeprefix(START)

@@ -1,4 +1,4 @@
-"""The configuration of a bucket: versioning, ACL, policy, CORS rules and tags.
+"""The configuration of a bucket: versioning, CORS rules and tags.
 
 All of it is in the bucket's register. A change reads the bucket and writes it back conditionally, so concurrent changes
 never undo each other.
@@ -10,17 +10,15 @@ from typing import Final
 import msgspec
 
 from impl.access import bucket as registers
-from impl.access import policy as policies
 from impl.access.bucket import Bucket
 from impl.api.http.exchange import Answer
 from impl.api.node_face import ObjectNode
 from impl.api.s3.bucket.buckets import Buckets
-from impl.api.s3.call import Call, owner_of, xml_answer
-from impl.api.s3.wire import metadata, xml, xml_requests
+from impl.api.s3.call import Call, xml_answer
+from impl.api.s3.wire import xml, xml_requests
 from impl.api.s3.wire.cors import check_rules
 from impl.api.s3.wire.errors import (
     InvalidBucketState,
-    NoSuchBucketPolicy,
     NoSuchCORSConfiguration,
     NoSuchTagSet,
     OperationAborted,
@@ -52,36 +50,7 @@ class Configuration:
     async def put_versioning(self, call: Call) -> Answer:
         """PutBucketVersioning."""
         status = xml_requests.versioning_configuration(await call.document())
-        return await self._changed(call, status, lambda bucket: msgspec.structs.replace(bucket, versioning=status))
-
-    async def acl(self, call: Call) -> Answer:
-        """GetBucketAcl."""
-        return xml_answer(xml.access_control_policy(owner_of(call.found.owner), call.found.acl))
-
-    async def put_acl(self, call: Call) -> Answer:
-        """PutBucketAcl: private or public-read."""
-        acl = metadata.requested_acl(call.headers, await call.document(required=False), owner_of(call.found.owner).id)
-        return await self._changed(call, acl, lambda bucket: msgspec.structs.replace(bucket, acl=acl))
-
-    async def policy(self, call: Call) -> Answer:
-        """GetBucketPolicy: returned exactly as it was put."""
-        document = _policy_of(call).encode()
-        return Answer(200, (("Content-Type", "application/json"),), document, len(document))
-
-    async def policy_status(self, call: Call) -> Answer:
-        """GetBucketPolicyStatus."""
-        policy = policies.parse(_policy_of(call).encode(), call.bucket)
-        return xml_answer(xml.policy_status(policies.is_public(policy)))
-
-    async def put_policy(self, call: Call) -> Answer:
-        """PutBucketPolicy."""
-        document = await call.document()
-        policies.parse(document, call.bucket)
-        return await self.put_documents(call, 204, policy=document.decode())
-
-    async def delete_policy(self, call: Call) -> Answer:
-        """DeleteBucketPolicy."""
-        return await self.put_documents(call, 204, policy="")
+        return await self.changed(call, status, lambda bucket: msgspec.structs.replace(bucket, versioning=status))
 
     async def cors(self, call: Call) -> Answer:
         """GetBucketCors."""
@@ -121,9 +90,9 @@ class Configuration:
             documents = msgspec.structs.replace(bucket.documents, **given)
             return msgspec.structs.replace(bucket, documents=documents)
 
-        return await self._changed(call, given, edit, status)
+        return await self.changed(call, given, edit, status)
 
-    async def _changed(self, call: Call, wanted: object, edit: Edit, status: int = 200) -> Answer:
+    async def changed(self, call: Call, wanted: object, edit: Edit, status: int = 200) -> Answer:
         """Change the bucket. Raises OperationAborted if it was recreated, Overloaded after too many conflicts."""
         async with self._buckets.changes.turn(registers.path_of(call.bucket)) as has_waited:
             found = await self._buckets.require(call.bucket) if has_waited else call.found
@@ -156,9 +125,3 @@ def _check_versioning(bucket: Bucket) -> None:
     """Checked on the bucket as it is written, so that two concurrent changes cannot break it together."""
     if bucket.documents.object_lock is not None and not bucket.is_versioned:
         raise InvalidBucketState("Versioning must be Enabled on a bucket with an Object Lock configuration.")
-
-
-def _policy_of(call: Call) -> str:
-    if not call.found.documents.policy:
-        raise NoSuchBucketPolicy(BucketName=call.bucket)
-    return call.found.documents.policy

@@ -7,13 +7,14 @@ changes neither the bytes, the etag and the time of the version, nor any other v
 from collections.abc import Callable
 from typing import Final
 
+from impl.access.acl import PRIVATE
 from impl.api.http.exchange import Answer, HeaderPairs
 from impl.api.node_face import ObjectNode
 from impl.api.s3 import versions
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.call import Call, owner_of, xml_answer
 from impl.api.s3.object.objects import Objects
-from impl.api.s3.wire import metadata, xml, xml_requests
+from impl.api.s3.wire import acls, metadata, xml, xml_requests
 from impl.api.s3.wire.tags import OBJECT_TAGS_MAX, check_tags
 from impl.errors import Overloaded
 from impl.model import Attributes
@@ -34,15 +35,19 @@ class Amendments:
     async def acl(self, call: Call) -> Answer:
         """GetObjectAcl."""
         head = await self._objects.head(call)
-        acl = xml.access_control_policy(owner_of(call.found.owner), metadata.acl_of(head.attributes))
-        return xml_answer(acl, versions.headers_of_head(call.found, head))
+        acl = metadata.acl_of(head.attributes) if call.found.has_acls else PRIVATE
+        document = xml.access_control_policy(owner_of(acl.writer or call.found.owner), acl)
+        return xml_answer(document, versions.headers_of_head(call.found, head))
 
     async def put_acl(self, call: Call) -> Answer:
-        """PutObjectAcl: private or public-read."""
-        wanted = metadata.requested_acl(
-            call.headers, await call.document(required=False), owner_of(call.found.owner).id
-        )
-        return Answer(200, await self.amended(call, wanted, lambda kept: metadata.with_acl(kept, wanted)))
+        """PutObjectAcl. The object keeps its owner."""
+        document = await call.document(required=False)
+
+        def change(kept: Attributes) -> Attributes:
+            acl = acls.requested(call.headers, document, call.found, metadata.acl_of(kept).writer)
+            return metadata.with_acl(kept, acl)
+
+        return Answer(200, await self.amended(call, (document, *map(call.headers.get, acls.HEADERS)), change))
 
     async def tags(self, call: Call) -> Answer:
         """GetObjectTagging."""

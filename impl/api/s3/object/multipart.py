@@ -79,7 +79,7 @@ class Multipart:
     async def create(self, call: Call) -> Answer:
         """CreateMultipartUpload. Refused like a PutObject of the same key, as its parts would be."""
         self._node.check_room(call.path)
-        attributes = metadata.of_request(call.headers)
+        attributes = metadata.of_request(call.headers, call.acl)
         kind = checksums.of_new_upload(call.headers)
         bucket = call.found
         seed = f"{self._node.cluster_id} {call.request.request_id} {self._clock.now_ms()}"

@@ -6,6 +6,7 @@ import msgspec
 
 from impl.access.actions import action_on
 from impl.access.auth import Payload, PayloadKind
+from impl.access.authorizer import NEW_OBJECT
 from impl.api import conditions, retention
 from impl.api.encryption.envelope import DataKey
 from impl.api.encryption.streams import Content
@@ -28,7 +29,6 @@ from impl.api.s3.wire import lock_headers, metadata, shapes, sse, upload_checksu
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, Checksum, Declared, algorithm_named
 from impl.api.s3.wire.errors import (
-    AccessDenied,
     InvalidArgument,
     InvalidPartNumber,
     InvalidRange,
@@ -73,7 +73,7 @@ class Objects:
         """PutObject."""
         body = call.body(Algorithm.CRC64NVME)
         body.check_size(PUT_BYTES_MAX)
-        attributes = metadata.of_request(call.headers)
+        attributes = metadata.of_request(call.headers, call.acl)
         condition = write_condition(call)
         call = await self.keys.for_write(call)
         stored = await self.stored(call, body)
@@ -248,21 +248,21 @@ class Objects:
                 f"{PUT_BYTES_MAX}"
             )
         if directive == "REPLACE":
-            attributes, content_type = metadata.of_request(call.headers), metadata.content_type(call.headers)
+            attributes, content_type = metadata.of_request(call.headers, call.acl), metadata.content_type(call.headers)
         else:
             own = {name: call.headers[name] for name in _NOT_COPIED if name in call.headers}
             kept = metadata.without_checksum(head.attributes)
             attributes = (*(pair for pair in kept if pair[0] not in _NOT_COPIED), *metadata.of_request(own))
             content_type = head.content_type
-            attributes = (*attributes, *metadata.of_acl(metadata.acl_of_request(call.headers)))
+            attributes = (*attributes, *metadata.of_acl(call.acl))
         tags = metadata.tags_of_copy(call.headers, head.attributes)
         if tags and metadata.takes_tags(call.headers):
-            _check_may_copy_tags(call, source)
+            _check_may_copy_tags(call, source, head)
         attributes = metadata.with_tags(attributes, tags)
         stored, checksum = await self._stored_copy(call, content)
         attributes = (*attributes, *metadata.of_checksum(checksum))
         # recognise a retry by the request, not by its result: the source may have changed between two attempts
-        requested = metadata.of_request(call.headers), metadata.content_type(call.headers), directive
+        requested = metadata.of_request(call.headers, call.acl), metadata.content_type(call.headers), directive
         write_id = call.write_id(source, *requested, metadata.takes_tags(call.headers), condition)
         written = await self.write(call, stored, content_type, attributes, condition, write_id)
         with once_written("copied, but it is not known when"):
@@ -322,12 +322,14 @@ def _may_read_tags(call: Call) -> bool:
     return call.may(action_on("s3:GetObjectTagging", version_id), call.key, version_id)
 
 
-def _check_may_copy_tags(call: Call, source: CopySource) -> None:
+def _check_may_copy_tags(call: Call, source: CopySource, head: Head) -> None:
     """Raises AccessDenied unless the requester may read the tags of the source and tag the copy."""
-    call.require("s3:PutObjectTagging", call.key)
+    assert call.authorizer is not None and call.source is not None
     action = action_on("s3:GetObjectTagging", source.version_id)
-    if call.source is None or not call.source.may(action, source.key, source.version_id):
-        raise AccessDenied()
+    call.source.require(action, source.key, source.version_id, stored=metadata.for_access(head.attributes))
+    call.authorizer.learn_tags(metadata.tags_of(head.attributes))
+    for action in ("s3:PutObject", "s3:PutObjectTagging"):
+        call.authorizer.require(action, call.key, stored=NEW_OBJECT)
 
 
 def write_condition(call: Call) -> Condition:

@@ -26,7 +26,7 @@ class Posts:
     async def post(self, call: Call) -> Answer:
         """Store the form's file, and answer as the form asks: with a status, a document or a redirect."""
         body = call.body(Algorithm.CRC64NVME)
-        attributes = metadata.of_request(call.headers)
+        attributes = metadata.of_request(call.headers, call.acl)
         call = await self._objects.keys.for_write(call)
         stored = await self._objects.stored(call, body)
         attributes = (*attributes, *metadata.of_checksum(body.checksum))

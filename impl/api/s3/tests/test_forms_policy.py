@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 from impl.access.auth import Verifier
 from impl.access.credentials import ANONYMOUS
-from impl.access.tests.auth_rig import ALICE, KEY, MOMENT, NOW_S, OTHER_SECRET, REGION, SECRET, verifier
+from impl.access.tests.auth_rig import ALICE, KEY, MOMENT, NOW_S, OTHER_SECRET, REGION, SECRET, at_once, verifier
 from impl.api.s3.tests.test_forms import Fields, names, values
 from impl.api.s3.wire.errors import (
     AccessDenied,
@@ -74,7 +74,7 @@ def form(fields: Mapping[str, str]) -> Form:
 
 
 def verified(fields: Mapping[str, str], bucket: str = "bucket", now_s: float = NOW_S) -> VerifiedForm:
-    return verify_form(verifier(), form(fields), bucket, now_s)
+    return at_once(verify_form(verifier(), form(fields), bucket, now_s))
 
 
 def exact(fields: Mapping[str, str]) -> list[Any]:
@@ -281,7 +281,7 @@ def test_who_signed_a_form_of_version_2_is_decided_as_for_other_requests() -> No
 def test_forms_of_version_2_can_be_switched_off_and_the_error_says_what_to_set() -> None:
     off = Verifier(verifier().keys, None, signature_v2=False)
     with pytest.raises(InvalidRequest, match=r"Please use AWS4-HMAC-SHA256.*signature_version='s3v4'"):
-        verify_form(off, form(signed_v2({"key": "k"})), "bucket", NOW_S)
+        at_once(verify_form(off, form(signed_v2({"key": "k"})), "bucket", NOW_S))
 
 
 @pytest.mark.parametrize(

@@ -161,8 +161,8 @@ def test_an_element_of_a_body_that_is_not_granted_fails_the_request_and_changes_
             "PutBucketVersioning", BUCKET, "versioning",
             {"VersioningConfiguration": {"Status": "Enabled", "MFADelete": "Enabled"}}, "NotImplemented",
         ),
-        ("PutBucketAcl", BUCKET, "acl", by_mail, "AccessControlListNotSupported"),
-        ("PutObjectAcl", f"{BUCKET}/k", "acl", by_mail, "AccessControlListNotSupported"),
+        ("PutBucketAcl", BUCKET, "acl", by_mail, "UnresolvableGrantByEmailAddress"),
+        ("PutObjectAcl", f"{BUCKET}/k", "acl", by_mail, "UnresolvableGrantByEmailAddress"),
         *(
             (
                 "CompleteMultipartUpload", f"{BUCKET}/k", "uploadId=1",

@@ -8,6 +8,7 @@ from botocore.parsers import ResponseParserError
 from hypothesis import given
 from hypothesis import strategies as st
 
+from impl.access.acl import PRIVATE, PUBLIC_READ
 from impl.api.s3.tests.botocore_rig import (
     CHECKSUMS,
     KINDS,
@@ -217,8 +218,8 @@ def test_canned_acls_are_written_as_grants(owner: Owner) -> None:
     grantee = present(Type="CanonicalUser", **owner_of(owner) or {})
     full = {"Grantee": grantee, "Permission": "FULL_CONTROL"}
     everyone = {"Type": "Group", "URI": "http://acs.amazonaws.com/groups/global/AllUsers"}
-    private = parsed("GetBucketAcl", xml.access_control_policy(owner, shapes.CannedAcl.PRIVATE))
-    public = parsed("GetObjectAcl", xml.access_control_policy(owner, shapes.CannedAcl.PUBLIC_READ))
+    private = parsed("GetBucketAcl", xml.access_control_policy(owner, PRIVATE))
+    public = parsed("GetObjectAcl", xml.access_control_policy(owner, PUBLIC_READ))
     assert private == {"Owner": owner_of(owner), "Grants": [full]}
     assert public["Grants"] == [full, {"Grantee": everyone, "Permission": "READ"}]
 

@@ -9,11 +9,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from impl.access.acl import GROUPS, OWNER, PERMISSIONS, PUBLIC_READ, Acl, Grant, decode_acl, encode_acl
+from impl.access.arns import canonical_user_id
+from impl.access.bucket import Bucket
 from impl.api.s3.tests.botocore_rig import XML_TEXT, serialised
-from impl.api.s3.wire import xml, xml_requests
+from impl.api.s3.wire import acls, xml, xml_requests
 from impl.api.s3.wire.checksums import Algorithm, checksum_of
 from impl.api.s3.wire.errors import (
-    AccessControlListNotSupported,
     BadRequest,
     IllegalVersioningConfigurationException,
     InvalidPartOrder,
@@ -26,7 +28,6 @@ from impl.api.s3.wire.errors import (
     S3Error,
 )
 from impl.api.s3.wire.shapes import (
-    CannedAcl,
     CompletePart,
     CorsRule,
     CreateBucket,
@@ -43,7 +44,7 @@ READERS: list[Callable[[bytes], Any]] = [
     lambda body: xml_requests.tagging(body, 10),
     xml_requests.cors_configuration,
     xml_requests.create_bucket_configuration,
-    lambda body: xml_requests.access_control_policy(body, "me"),
+    xml_requests.access_control_policy,
 ]
 # botocore writes \r unescaped, which XML parsers read as \n
 WRITTEN = XML_TEXT.map(lambda text: text.replace("\r", ""))
@@ -150,46 +151,32 @@ def test_where_to_create_a_bucket_is_read() -> None:
     assert xml_requests.create_bucket_configuration(b" \n") == CreateBucket()
 
 
-@pytest.mark.parametrize("acl", CannedAcl)
-def test_grants_equal_to_a_canned_acl_are_read_as_that_acl(acl: CannedAcl) -> None:
-    assert xml_requests.access_control_policy(xml.access_control_policy(Owner("me", "Me"), acl), "me") is acl
+MINE = Bucket("b", 0, "me", "us-east-1")
+ME, YOU = map(canonical_user_id, ("me", "you"))
+
+
+@given(st.lists(st.builds(Grant, st.sampled_from([OWNER, YOU, *GROUPS]), st.sampled_from(PERMISSIONS)), unique=True))
+def test_an_acl_survives_xml_and_storage(grants: list[Grant]) -> None:
+    acl = Acl(tuple(grants))
+    assert acls.requested({}, xml.access_control_policy(Owner(ME, "Me"), acl), MINE) == acl
+    assert decode_acl(encode_acl(acl)) == acl
 
 
 @pytest.mark.parametrize(
-    "owner, grantees",
+    "owner, grantee, permission, code",
     [
-        ("me", []),
-        ("me", [None]),
-        ("you", ["you"]),
-        ("you", ["me"]),
-        ("me", ["me", "you"]),
-    ],
-    ids=["no grants", "all users without the owner", "another owner", "of another owner", "a second one"],
-)
-def test_a_list_that_gives_other_rights_than_there_are_is_refused(owner: str, grantees: list[str | None]) -> None:
-    grants = [
-        {"Grantee": {"Type": "CanonicalUser", "ID": grantee}, "Permission": "FULL_CONTROL"}
-        if grantee
-        else {"Grantee": {"Type": "Group", "URI": xml.ALL_USERS}, "Permission": "READ"}
-        for grantee in grantees
-    ]
-    policy = {"Owner": {"ID": owner}, "Grants": grants}
-    with pytest.raises(AccessControlListNotSupported):
-        xml_requests.access_control_policy(serialised("PutBucketAcl", Bucket="b", AccessControlPolicy=policy), "me")
-
-
-@pytest.mark.parametrize(
-    "grantee, permission",
-    [
-        ({"Type": "CanonicalUser", "ID": "you"}, "READ"),
-        ({"Type": "Group", "URI": xml.ALL_USERS}, "WRITE"),
-        ({"Type": "AmazonCustomerByEmail", "EmailAddress": "you@example.com"}, "FULL_CONTROL"),
+        (YOU, {"Type": "CanonicalUser", "ID": YOU}, "READ", "AccessDenied"),
+        (ME, {"Type": "CanonicalUser", "ID": "you"}, "READ", "InvalidArgument"),
+        (ME, {"Type": "Group", "URI": "http://example.com/"}, "READ", "InvalidArgument"),
+        (ME, {"Type": "CanonicalUser", "ID": YOU}, "EXECUTE", "MalformedACLError"),
+        (ME, {"Type": "AmazonCustomerByEmail", "EmailAddress": "a@b.c"}, "READ", "UnresolvableGrantByEmailAddress"),
     ],
 )
-def test_other_grants_are_refused(grantee: dict[str, str], permission: str) -> None:
-    policy = {"Owner": {"ID": "me"}, "Grants": [{"Grantee": grantee, "Permission": permission}]}
-    with pytest.raises(AccessControlListNotSupported):
-        xml_requests.access_control_policy(serialised("PutBucketAcl", Bucket="b", AccessControlPolicy=policy), "me")
+def test_an_acl_that_cannot_be_kept_is_refused(owner: str, grantee: dict[str, str], permission: str, code: str) -> None:
+    policy = {"Owner": {"ID": owner}, "Grants": [{"Grantee": grantee, "Permission": permission}]}
+    with pytest.raises(S3Error) as refused:
+        acls.requested({}, serialised("PutBucketAcl", Bucket="b", AccessControlPolicy=policy), MINE)
+    assert refused.value.code == code
 
 
 PART = "<Part><PartNumber>%s</PartNumber><ETag>e</ETag></Part>"
@@ -318,7 +305,7 @@ VALID = [
     TAG_SET % tag("a"),
     "<CORSConfiguration><CORSRule><AllowedOrigin>*</AllowedOrigin></CORSRule></CORSConfiguration>",
     "<CreateBucketConfiguration><LocationConstraint>x</LocationConstraint></CreateBucketConfiguration>",
-    xml.access_control_policy(Owner("me"), CannedAcl.PUBLIC_READ).decode(),
+    xml.access_control_policy(Owner("me"), PUBLIC_READ).decode(),
 ]
 PIECES = st.sampled_from(
     ["<", ">", "/", "&", ";", "&#0;", "<Key>", "</Key>", "<!--", "]]>", "<![CDATA[", "\x00", "é", "9"]

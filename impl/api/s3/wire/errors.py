@@ -57,7 +57,7 @@ from impl.access.errors import (
 
 class AccessControlListNotSupported(S3Error):
     code, status = "AccessControlListNotSupported", 400
-    message = "Only the canned ACLs private and public-read are kept; grant anything else with a bucket policy."
+    message = "The bucket does not allow ACLs"
     remedy = "Use a bucket policy ([access](access.md))."
 
 
@@ -129,6 +129,12 @@ class IncompleteBody(S3Error):
     code, status = "IncompleteBody", 400
     message = "You did not provide the number of bytes specified by the Content-Length HTTP header."
     remedy = "Send the request again, with all bytes."
+
+
+class InvalidBucketAclWithObjectOwnership(S3Error):
+    code, status = "InvalidBucketAclWithObjectOwnership", 400
+    message = "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting"
+    remedy = "Make the bucket's ACL private first."
 
 
 class InvalidBucketName(S3Error):
@@ -305,7 +311,7 @@ class NoSuchLifecycleConfiguration(S3Error):
 class NoSuchPublicAccessBlockConfiguration(S3Error):
     code, status = "NoSuchPublicAccessBlockConfiguration", 404
     message = "The public access block configuration was not found"
-    remedy = "None is needed: no bucket has one here."
+    remedy = "Put one, if public access should be blocked."
 
 
 class NoSuchTagSet(S3Error):
@@ -356,7 +362,7 @@ class OperationAborted(S3Error):
 class OwnershipControlsNotFound(S3Error):
     code, status = "OwnershipControlsNotFoundError", 404
     message = "The bucket ownership controls were not found"
-    remedy = "None is needed: no bucket has any here."
+    remedy = "None is needed: the bucket's owner then owns all objects, and ACLs count."
 
 
 class PreconditionFailed(S3Error):
@@ -375,6 +381,12 @@ class ServerSideEncryptionConfigurationNotFound(S3Error):
     code, status = "ServerSideEncryptionConfigurationNotFoundError", 404
     message = "The server side encryption configuration was not found"
     remedy = "None is needed: the bucket encrypts only the objects whose requests ask for it."
+
+
+class UnresolvableGrantByEmailAddress(S3Error):
+    code, status = "UnresolvableGrantByEmailAddress", 400
+    message = "Accounts have no e-mail addresses here."
+    remedy = "Name the grantee by its canonical user id."
 
 
 class UnexpectedContent(S3Error):

@@ -77,7 +77,7 @@ async def begin(request: Request, verifier: Verifier, bucket: str, bytes_max: in
         if not piece:
             reader.finish()
         begun = reader.feed(piece)
-    verified = verify_form(verifier, reader.form, bucket, now_s)
+    verified = await verify_form(verifier, reader.form, bucket, now_s)
     kind = AuthKind.ANONYMOUS if verified.identity.anonymous else AuthKind.FORM
     return FormUpload(
         reader.form,

@@ -21,7 +21,6 @@ from impl.api.s3.wire.errors import (
     EntityTooSmall,
     InvalidArgument,
     InvalidPolicyDocument,
-    InvalidToken,
 )
 from impl.api.s3.wire.forms import Form
 
@@ -93,7 +92,7 @@ class VerifiedForm(msgspec.Struct, frozen=True):
     size: SizeRange
 
 
-def verify_form(verifier: Verifier, form: Form, bucket: str, now_s: float) -> VerifiedForm:
+async def verify_form(verifier: Verifier, form: Form, bucket: str, now_s: float) -> VerifiedForm:
     """Verify a form's signature and its policy. A form without either is anonymous.
 
     Raises InvalidArgument for missing fields, InvalidRequest if Signature Version 2 is disabled, SignatureDoesNotMatch,
@@ -112,13 +111,12 @@ def verify_form(verifier: Verifier, form: Form, bucket: str, now_s: float) -> Ve
                 "fields.",
                 ArgumentName=name,
             )
-    if "x-amz-security-token" in fields:
-        raise InvalidToken()
+    token = fields.get("x-amz-security-token", "")
     text = [fields["policy"].encode()]
     if is_v2:
-        identity = verifier.check_v2(version_2.Claim(fields["awsaccesskeyid"], fields["signature"]), text)
+        identity = await verifier.check_v2(version_2.Claim(fields["awsaccesskeyid"], fields["signature"]), text, token)
     else:
-        identity, _ = verifier.check(_claim(fields), text)
+        identity, _ = await verifier.check(_claim(fields), text, token)
     policy = read_policy(fields["policy"])
     check_policy(policy, fields, bucket, now_s)
     return VerifiedForm(identity, policy.size)

@@ -8,18 +8,16 @@ from itertools import groupby
 from typing import Final
 from urllib.parse import quote
 
-from impl.api.s3.wire import xml_requests
+from impl.access.acl import PRIVATE, Acl, decode_acl, encode_acl
+from impl.access.authorizer import StoredObject
 from impl.api.s3.wire.checksums import Algorithm, Checksum, ChecksumType, read_value
 from impl.api.s3.wire.chunked import stored_encoding
 from impl.api.s3.wire.errors import (
-    AccessControlListNotSupported,
     InvalidArgument,
     InvalidStorageClass,
     MetadataTooLarge,
-    MissingSecurityHeader,
-    UnexpectedContent,
 )
-from impl.api.s3.wire.shapes import CannedAcl, Tag
+from impl.api.s3.wire.shapes import Tag
 from impl.api.s3.wire.tags import tags_of_header
 from impl.model import STATE_START, Attributes
 
@@ -39,13 +37,6 @@ _STORAGE_CLASSES: Final = frozenset(
     {"STANDARD", "REDUCED_REDUNDANCY", "STANDARD_IA", "ONEZONE_IA", "INTELLIGENT_TIERING", "GLACIER_IR"}
 )
 _ACL: Final = "x-amz-acl"
-_CANNED_ACLS: Final = {
-    "private": CannedAcl.PRIVATE,
-    "public-read": CannedAcl.PUBLIC_READ,
-    "bucket-owner-full-control": CannedAcl.PRIVATE,
-    "bucket-owner-read": CannedAcl.PRIVATE,
-}
-"""All objects belong to the bucket's owner, so an ACL that grants access to that owner is the same as private."""
 _TAGGING: Final = "x-amz-tagging"
 _PART_SIZES: Final = "part-sizes"
 _NOT_SHOWN: Final = frozenset({_PART_SIZES, _ACL, _TAGGING})
@@ -54,35 +45,12 @@ TAGGING_COUNT: Final = "x-amz-tagging-count"
 _TAGGING_DIRECTIVE: Final = "x-amz-tagging-directive"
 
 
-def acl_of_request(headers: Mapping[str, str]) -> CannedAcl:
-    """The ACL in x-amz-acl. Raises AccessControlListNotSupported for one that is not supported."""
-    acl = _CANNED_ACLS.get(headers.get(_ACL, "private"))
-    if acl is None:
-        raise AccessControlListNotSupported(ArgumentName=_ACL, ArgumentValue=headers[_ACL][:200])
-    return acl
-
-
-def requested_acl(headers: Mapping[str, str], document: bytes, owner_id: str) -> CannedAcl:
-    """The ACL of a PutBucketAcl or PutObjectAcl, from x-amz-acl or the document ("": none).
-
-    Raises MissingSecurityHeader, UnexpectedContent, MalformedACLError, AccessControlListNotSupported.
-    """
-    if _ACL in headers and document:
-        raise UnexpectedContent()
-    if document:
-        return xml_requests.access_control_policy(document, owner_id)
-    acl = acl_of_request(headers)
-    if _ACL not in headers:
-        raise MissingSecurityHeader(MissingHeaderName=_ACL)
-    return acl
-
-
-def of_acl(acl: CannedAcl) -> Attributes:
+def of_acl(acl: Acl) -> Attributes:
     """The attributes that store an object's ACL; private needs none."""
-    return () if acl is CannedAcl.PRIVATE else ((_ACL, acl.value),)
+    return () if acl == PRIVATE else ((_ACL, encode_acl(acl)),)
 
 
-def with_acl(attributes: Attributes, acl: CannedAcl) -> Attributes:
+def with_acl(attributes: Attributes, acl: Acl) -> Attributes:
     """The attributes with the ACL replaced."""
     return (*(pair for pair in attributes if pair[0] != _ACL), *of_acl(acl))
 
@@ -112,15 +80,20 @@ def with_tags(attributes: Attributes, tags: Sequence[Tag]) -> Attributes:
     return (*others, (_TAGGING, encoded)) if tags else others
 
 
-def acl_of(attributes: Attributes) -> CannedAcl:
+def acl_of(attributes: Attributes) -> Acl:
     """The ACL of an object."""
-    return CannedAcl(dict(attributes).get(_ACL, CannedAcl.PRIVATE))
+    return decode_acl(dict(attributes).get(_ACL))
 
 
-def of_request(headers: Mapping[str, str]) -> Attributes:
+def for_access(attributes: Attributes) -> StoredObject:
+    """What access to an object can depend on."""
+    return StoredObject(acl_of(attributes), {tag.key: tag.value for tag in tags_of(attributes)})
+
+
+def of_request(headers: Mapping[str, str], acl: Acl = PRIVATE) -> Attributes:
     """The attributes for a PUT, a copy with REPLACE or a new upload.
 
-    Raises MetadataTooLarge, InvalidStorageClass, AccessControlListNotSupported, and the errors of `tags_of_header`.
+    Raises MetadataTooLarge, InvalidStorageClass, and the errors of `tags_of_header`.
     """
     kept = [(name, headers[name]) for name in _KEPT if headers.get(name)]
     encoding = stored_encoding(headers.get("content-encoding", ""))
@@ -136,7 +109,7 @@ def of_request(headers: Mapping[str, str]) -> Attributes:
     if size_bytes > USER_METADATA_BYTES_MAX:
         raise MetadataTooLarge(Size=size_bytes, MaxSizeAllowed=USER_METADATA_BYTES_MAX)
     tags = with_tags((), tags_of_header(headers.get(_TAGGING, "")))
-    return (*kept, *user, *of_acl(acl_of_request(headers)), *tags)
+    return (*kept, *user, *of_acl(acl), *tags)
 
 
 def content_type(headers: Mapping[str, str]) -> str:

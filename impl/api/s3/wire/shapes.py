@@ -8,7 +8,6 @@ from typing import Literal
 
 import msgspec
 
-from impl.access.bucket import CannedAcl as CannedAcl
 from impl.access.bucket import CorsRule as CorsRule
 from impl.access.bucket import Tag as Tag
 from impl.api.s3.wire.checksums import Algorithm, Checksum, ChecksumType

@@ -10,11 +10,11 @@ from urllib.parse import quote
 
 from msgspec.structs import replace
 
+from impl.access.acl import GROUPS, OWNER, Acl, Grant
 from impl.api.s3.wire.checksums import Algorithm, Checksum, ChecksumType
 from impl.api.s3.wire.shapes import (
     AttributeParts,
     BucketEntry,
-    CannedAcl,
     CompletedUpload,
     Copied,
     CorsRule,
@@ -41,7 +41,6 @@ from impl.api.s3.wire.shapes import (
 from impl.api.s3.wire.text import PLAIN, iso_time, xml_text
 
 NAMESPACE: Final = "http://s3.amazonaws.com/doc/2006-03-01/"
-ALL_USERS: Final = "http://acs.amazonaws.com/groups/global/AllUsers"
 CONTENT_TYPE: Final = "application/xml"
 
 _Encode = Callable[[str], str]
@@ -258,10 +257,8 @@ def cors_configuration(rules: Iterable[CorsRule]) -> bytes:
     return _document("CORSConfiguration", *map(_cors_rule, rules))
 
 
-def access_control_policy(owner: Owner, acl: CannedAcl) -> bytes:
-    grants = _grant("CanonicalUser", _identity(owner), "FULL_CONTROL")
-    if acl is CannedAcl.PUBLIC_READ:
-        grants += _grant("Group", f"<URI>{ALL_USERS}</URI>", "READ")
+def access_control_policy(owner: Owner, acl: Acl) -> bytes:
+    grants = "".join(_grant(grant, owner) for grant in acl.grants)
     return _document("AccessControlPolicy", _owner(owner), f"<AccessControlList>{grants}</AccessControlList>")
 
 
@@ -393,8 +390,12 @@ def _cors_rule(rule: CorsRule) -> str:
     )
 
 
-def _grant(kind: str, grantee: str, permission: str) -> str:
+def _grant(grant: Grant, owner: Owner) -> str:
+    if grant.grantee in GROUPS:
+        kind, grantee = "Group", _text("URI", grant.grantee)
+    else:
+        kind, grantee = "CanonicalUser", _identity(owner if grant.grantee == OWNER else Owner(grant.grantee))
     return (
         f'<Grant><Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="{kind}">{grantee}</Grantee>'
-        f"<Permission>{permission}</Permission></Grant>"
+        f"<Permission>{grant.permission}</Permission></Grant>"
     )

@@ -14,9 +14,9 @@ from xml.etree.ElementTree import Element, TreeBuilder
 from defusedxml.common import DefusedXmlException
 from defusedxml.ElementTree import DefusedXMLParser, ParseError
 
+from impl.access.acl import Grant
 from impl.api.s3.wire.checksums import Algorithm, read_value
 from impl.api.s3.wire.errors import (
-    AccessControlListNotSupported,
     IllegalVersioningConfigurationException,
     InvalidPartOrder,
     MalformedACLError,
@@ -25,7 +25,6 @@ from impl.api.s3.wire.errors import (
     NotImplementedByS3,
 )
 from impl.api.s3.wire.shapes import (
-    CannedAcl,
     CompletePart,
     CorsRule,
     CreateBucket,
@@ -35,7 +34,6 @@ from impl.api.s3.wire.shapes import (
     VersioningStatus,
 )
 from impl.api.s3.wire.tags import check_tags
-from impl.api.s3.wire.xml import ALL_USERS
 
 PARTS_MAX: Final = 10_000
 DELETES_MAX: Final = 1000
@@ -177,26 +175,16 @@ def create_bucket_configuration(body: bytes) -> CreateBucket:
     return CreateBucket(location or None, tuple(_tags(found["Tags"][0])) if found["Tags"] else ())
 
 
-def access_control_policy(body: bytes, owner_id: str) -> CannedAcl:
-    """The canned ACL that is equivalent to the document, for a resource that `owner_id` owns.
-
-    Raises MalformedACLError, and AccessControlListNotSupported if there is no equivalent or another owner is named.
-    Owners always have full control, so a list that omits them, or grants full control to others, is not supported.
-    """
+def access_control_policy(body: bytes) -> tuple[str | None, list[Grant]]:
+    """The owner's id, if the document has one, and the grants as they are written. Raises MalformedACLError."""
     try:
         root = _rooted(_parse(body, SMALL_BYTES_MAX, 2000), "AccessControlPolicy")
         found = _children(root, {"Owner": _ONE, "AccessControlList": _ONE})
         grants = _required(found, "AccessControlList", "AccessControlPolicy")
-        granted = {_grant(grant) for grant in _children(grants, {"Grant": _MANY})["Grant"]}
-        owner = _text(_required(_children(found["Owner"][0], _IDENTITY), "ID", "Owner")) if found["Owner"] else owner_id
+        owner = _text(_required(_children(found["Owner"][0], _IDENTITY), "ID", "Owner")) if found["Owner"] else None
+        return owner and owner.strip(), [Grant(*_grant(one)) for one in _children(grants, {"Grant": _MANY})["Grant"]]
     except MalformedXML as error:
         raise MalformedACLError(str(error)) from None
-    full_control = (owner_id, "FULL_CONTROL")
-    if owner.strip() == owner_id and granted == {full_control}:
-        return CannedAcl.PRIVATE
-    if owner.strip() == owner_id and granted == {full_control, (ALL_USERS, "READ")}:
-        return CannedAcl.PUBLIC_READ
-    raise AccessControlListNotSupported()
 
 
 def _grant(grant: Element) -> tuple[str, str]:

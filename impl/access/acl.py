@@ -1,0 +1,102 @@
+"""Access control lists, and the settings of a bucket that restrict them (S3 User Guide, "ACL overview"). Pure."""
+
+from functools import lru_cache
+from typing import Final, Literal
+
+import msgspec
+
+from impl.access.policy import Decision
+from impl.access.principal import Principal
+
+ALL_USERS: Final = "http://acs.amazonaws.com/groups/global/AllUsers"
+AUTHENTICATED_USERS: Final = "http://acs.amazonaws.com/groups/global/AuthenticatedUsers"
+LOG_DELIVERY: Final = "http://acs.amazonaws.com/groups/s3/LogDelivery"
+GROUPS: Final = (ALL_USERS, AUTHENTICATED_USERS, LOG_DELIVERY)
+OWNER: Final = ""
+"""The grantee that stands for the owner, so that no grant stays behind when a bucket is given to another account."""
+FULL_CONTROL: Final = "FULL_CONTROL"
+PERMISSIONS: Final = ("READ", "WRITE", "READ_ACP", "WRITE_ACP", FULL_CONTROL)
+
+BY_BUCKET: Final = {
+    **dict.fromkeys(("s3:ListBucket", "s3:ListBucketVersions", "s3:ListBucketMultipartUploads"), "READ"),
+    **dict.fromkeys(("s3:PutObject", "s3:DeleteObject", "s3:AbortMultipartUpload"), "WRITE"),
+    "s3:GetBucketAcl": "READ_ACP",
+    "s3:PutBucketAcl": "WRITE_ACP",
+}
+"""The actions that a bucket's ACL can allow, each with the permission that does."""
+BY_OBJECT: Final = {
+    **dict.fromkeys(("s3:GetObject", "s3:GetObjectVersion"), "READ"),
+    **dict.fromkeys(("s3:GetObjectAcl", "s3:GetObjectVersionAcl"), "READ_ACP"),
+    **dict.fromkeys(("s3:PutObjectAcl", "s3:PutObjectVersionAcl"), "WRITE_ACP"),
+}
+"""The same for an object's ACL."""
+
+Ownership = Literal["", "BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"]
+"""Who owns new objects. While it is not set, the bucket's owner does, and ACLs are in force."""
+
+
+class PublicAccessBlockConfiguration(msgspec.Struct, frozen=True, rename="pascal"):
+    """Whether public ACLs and policies are refused when they are put, and whether existing ones are void."""
+
+    block_public_acls: bool = False
+    ignore_public_acls: bool = False
+    block_public_policy: bool = False
+    restrict_public_buckets: bool = False
+
+
+class Grant(msgspec.Struct, frozen=True, array_like=True):
+    """One of PERMISSIONS for a canonical user id, one of GROUPS, or OWNER."""
+
+    grantee: str
+    permission: str
+
+
+class Acl(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The ACL of a bucket or an object. `writer` is the account that owns the object, if the bucket's owner does not.
+
+    Both have full control, whatever the grants.
+    """
+
+    grants: tuple[Grant, ...]
+    writer: str = ""
+
+    @property
+    def is_public(self) -> bool:
+        """Whether it grants anything to everybody, or to everybody with a key."""
+        return any(grant.grantee in (ALL_USERS, AUTHENTICATED_USERS) for grant in self.grants)
+
+    def decide(self, principal: Principal, permission: str, ignores_public: bool) -> Decision:
+        """Whether it gives a permission to a caller, or to the caller's account."""
+        grantees = {grant.grantee for grant in self.grants if grant.permission in (permission, FULL_CONTROL)}
+        if not ignores_public and (ALL_USERS in grantees or (principal.account and AUTHENTICATED_USERS in grantees)):
+            return Decision.ALLOW
+        if principal.account_names.isdisjoint((*grantees, self.writer)):
+            return Decision.SILENT
+        return Decision.ALLOW if principal.policies is None else Decision.ALLOW_ACCOUNT
+
+
+def _canned(grantee: str = OWNER, *permissions: str) -> Acl:
+    return Acl((Grant(OWNER, FULL_CONTROL), *(Grant(grantee, permission) for permission in permissions)))
+
+
+PRIVATE: Final = _canned()
+PUBLIC_READ: Final = _canned(ALL_USERS, "READ")
+CANNED: Final = {
+    "private": PRIVATE,
+    "public-read": PUBLIC_READ,
+    "public-read-write": _canned(ALL_USERS, "READ", "WRITE"),
+    "authenticated-read": _canned(AUTHENTICATED_USERS, "READ"),
+    "log-delivery-write": _canned(LOG_DELIVERY, "WRITE", "READ_ACP"),
+}
+_NAMES: Final = {acl: name for name, acl in CANNED.items()}
+
+
+def encode_acl(acl: Acl) -> str:
+    """An ACL as an attribute of a head: the name of a canned one, or JSON."""
+    return _NAMES.get(acl) or msgspec.json.encode(acl).decode()
+
+
+@lru_cache(maxsize=256)
+def decode_acl(text: str | None) -> Acl:
+    """The inverse of `encode_acl`; without an attribute, the ACL is private."""
+    return PRIVATE if text is None else CANNED.get(text) or msgspec.json.decode(text, type=Acl)

@@ -1,0 +1,95 @@
+"""An account's records at one moment, and the changes that one call makes to them. Pure."""
+
+import base64
+import hmac
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Final, TypeVar
+
+from impl.access.arns import account_id, iam_arn
+from impl.access.iam.built_in import BUILT_IN, BUILT_IN_ARN
+from impl.access.iam.errors import NoSuchEntity
+from impl.access.iam.records import AccessKey, Entity, Record
+
+R = TypeVar("R", bound=Record)
+E = TypeVar("E", bound=Entity)
+
+Changes = dict[str, Record | None]
+"""New records by their place; None for one that is deleted."""
+
+_KEY_ID: Final = re.compile("A[KS]IA[A-Z2-7]{16}")
+_ID_BYTES: Final = 5
+
+
+def place_of(kind: type[Record], name: str) -> str:
+    """Where an account keeps a record."""
+    return f"{kind.kind}/{name.lower()}"
+
+
+@dataclass(frozen=True)
+class Account:
+    """The records of an account by place. `key` is what the secrets of its access keys are derived from."""
+
+    name: str
+    records: Mapping[str, Record] = field(default_factory=dict, repr=False)
+    key: bytes = field(default=b"", repr=False)
+
+    def find(self, kind: type[R], name: str) -> R | None:
+        """The record of this kind and name, or None."""
+        record = self.records.get(place_of(kind, name))
+        return record if isinstance(record, kind) else None
+
+    def get(self, kind: type[R], name: str) -> R:
+        """The record of this kind and name. Raises NoSuchEntity."""
+        if (record := self.find(kind, name)) is None:
+            raise NoSuchEntity(f"The {kind.kind} with name {name} cannot be found.")
+        return record
+
+    def every(self, kind: type[R]) -> list[R]:
+        """All records of a kind, in no particular order."""
+        return [record for record in self.records.values() if isinstance(record, kind)]
+
+    def arn(self, entity: Entity) -> str:
+        """The ARN of one of its entities, or of a built-in policy."""
+        if BUILT_IN.get(BUILT_IN_ARN + entity.name) is entity:
+            return BUILT_IN_ARN + entity.name
+        return iam_arn(self.name, f"{entity.kind}{entity.path}{entity.name}")
+
+    def at(self, kind: type[E], arn: str) -> E | None:
+        """The entity with exactly this ARN. Another spelling could slip past a policy that names the ARN."""
+        # the name of a provider may contain slashes, and so may the path of anything else
+        found = (BUILT_IN.get(arn), self.find(kind, arn.rpartition("/")[2]), self.find(kind, arn.partition("/")[2]))
+        return next((entity for entity in found if isinstance(entity, kind) and self.arn(entity) == arn), None)
+
+    def secret_of(self, key: AccessKey) -> str:
+        """The secret of an access key."""
+        return derive_secret(self.key, f"{key.name} {key.salt}")
+
+    def changed(self, changes: Changes) -> "Account":
+        """The account after these changes."""
+        records = dict(self.records)
+        for place, record in changes.items():
+            if record is None:
+                records.pop(place, None)
+            else:
+                records[place] = record
+        return Account(self.name, records, self.key)
+
+
+def derive_secret(key: bytes, purpose: str) -> str:
+    """40 characters of base64, like AWS's secrets."""
+    return base64.b64encode(hmac.digest(key, purpose.encode(), "sha256")[:30]).decode()
+
+
+def new_key_id(prefix: str, account: str, random_hex: str) -> str:
+    """An access key id. As in AWS it contains the account's id, so no index of all keys is needed."""
+    packed = int(account_id(account)).to_bytes(_ID_BYTES) + bytes.fromhex(random_hex)[-_ID_BYTES:]
+    return prefix + base64.b32encode(packed).decode()
+
+
+def account_id_in(access_key_id: str) -> str | None:
+    """The account's id in an id from `new_key_id`; None if it has another form."""
+    if not _KEY_ID.fullmatch(access_key_id):
+        return None
+    return f"{int.from_bytes(base64.b32decode(access_key_id[4:])[:_ID_BYTES]):012d}"

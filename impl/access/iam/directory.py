@@ -1,0 +1,183 @@
+"""Finds the credential for a key or session of IAM, and issues sessions. Spec: Lookup in Access.tla.
+
+Every request reads the register of each account that its credential depends on. The read is linearizable, so a
+revocation that was acknowledged before the request began is seen; a node that cannot read admits nothing.
+"""
+
+from typing import Final, TypeVar
+
+import msgspec
+from msgspec.structs import replace
+
+from impl.access.arns import account_id
+from impl.access.credentials import Credential, Credentials, Identity, KeyRing
+from impl.access.errors import ExpiredToken, InvalidAccessKeyId, InvalidToken
+from impl.access.iam import principals
+from impl.access.iam.account import Account, account_id_in, derive_secret, new_key_id
+from impl.access.iam.records import AccessKey, Entity, Provider, Role, Tenant
+from impl.access.iam.sessions import Reference, Session, SessionPolicies, Temporary, open_session, seal_session
+from impl.access.iam.store import START, AccountStore, Registers
+from impl.access.policy import parse_identity
+from impl.access.principal import NOBODY
+from impl.doors import Clock, Random
+from impl.keys.cluster_keys import ClusterKeys
+
+E = TypeVar("E", bound=Entity)
+
+CACHED_CREDENTIALS_MAX: Final = 16_384
+_REVOKED: Final = "The session was revoked: the key, role or provider that it derives from is inactive or deleted."
+
+
+class _Cached(msgspec.Struct, frozen=True):
+    """A credential, and what it was made from: the keys file, and a generation of each of some registers."""
+
+    credential: Credential
+    file: Credentials
+    generations: tuple[tuple[str, int], ...]
+    expires_s: int | None
+
+
+class Directory:
+    """The identities of the cluster, as one node sees them. `ring` has the keys of its file."""
+
+    def __init__(self, node: Registers, ring: KeyRing, keys: ClusterKeys, clock: Clock, random: Random) -> None:
+        self.accounts = AccountStore(node, keys, random)
+        self.ring = ring
+        self.keys = keys
+        self.clock = clock
+        self.random = random
+        self._node = node
+        self._cached: dict[tuple[str, str], _Cached] = {}
+
+    async def credential(self, access_key_id: str, token: str = "") -> Credential:
+        """The current credential of a key, or of a session with its token.
+
+        Raises InvalidAccessKeyId, InvalidToken, ExpiredToken, and the errors of reads.
+        """
+        cached = self._cached.get((access_key_id, token))
+        for path, generation in () if cached is None else cached.generations:
+            head = await self._node.head(path)
+            if generation != (0 if head is None else head.generation):
+                cached = None
+        if cached is None or cached.file is not self.ring.keys:
+            cached = await self._look_up(access_key_id, token)
+        if cached.expires_s is not None and self.clock.now_ms() >= cached.expires_s * 1000:
+            raise ExpiredToken()
+        return cached.credential
+
+    async def refreshed(self, identity: Identity) -> Identity:
+        """An authenticated caller with the rights that it has now. Raises like `credential`."""
+        return (await self.credential(identity.access_key_id, identity.token)).identity
+
+    async def account(self, id_: str) -> Account | None:
+        """The account with this id, if it has records and is in service."""
+        return await _Lookup(self.accounts, self.ring.keys).account(id_)
+
+    async def session_of(self, identity: Identity) -> Session:
+        """The caller's session; for a long-term key, the start of one with the same rights."""
+        if identity.token:
+            return open_session(self.keys, identity.access_key_id, identity.token)[0]
+        credential = await self.credential(identity.access_key_id)
+        return Session(origin=identity.access_key_id, fingerprint=_fingerprint(credential))
+
+    async def issue(self, account: str, session: Session, duration_s: int) -> Temporary:
+        """Credentials for a session that the caller has authorised. Raises PackedPolicyTooLarge, KeyUnavailable."""
+        now_s = self.clock.now_ms() // 1000
+        session = replace(session, issued_s=session.issued_s or now_s, expires_s=now_s + duration_s)
+        secret = derive_secret(self.random.token().encode(), self.random.token())
+        return await seal_session(self.keys, session, new_key_id("ASIA", account, self.random.token()), secret)
+
+    async def vend(self, identity: Identity, policy: str | None, duration_s: int) -> Temporary:
+        """Credentials with which a caller can do what both its own rights and `policy` allow; this needs no permission.
+
+        For APIs that hand out access, such as a catalog for the files of one table. They expire no later than the
+        caller's own. Raises MalformedPolicy, and like `issue`.
+        """
+        session = await self.session_of(identity)
+        if policy is not None:
+            parse_identity(policy, "the session policy")
+            session = replace(session, limits=(*session.limits, SessionPolicies(policy)))
+        if session.expires_s:
+            duration_s = min(duration_s, session.expires_s - self.clock.now_ms() // 1000 - 1)
+        return await self.issue(identity.owner, session, duration_s)
+
+    async def _look_up(self, access_key_id: str, token: str) -> _Cached:
+        lookup, expires_s = _Lookup(self.accounts, self.ring.keys), None
+        if token:
+            session, secret = open_session(self.keys, access_key_id, token)
+            identity = replace(await lookup.session(session), access_key_id=access_key_id, token=token)
+            credential, expires_s = Credential(identity, secret), session.expires_s
+        elif (found := await lookup.key(access_key_id)) is not None:
+            credential = found
+        else:
+            raise InvalidAccessKeyId(AWSAccessKeyId=access_key_id[:128])
+        if len(self._cached) >= CACHED_CREDENTIALS_MAX:
+            self._cached.clear()
+        cached = _Cached(credential, lookup.file, tuple(lookup.generations.items()), expires_s)
+        self._cached[access_key_id, token] = cached
+        return cached
+
+
+class _Lookup:
+    """One lookup, which reads each account once and notes its generation."""
+
+    def __init__(self, store: AccountStore, file: Credentials) -> None:
+        self.file = file
+        self.generations: dict[str, int] = {}
+        self._store = store
+        self._accounts: dict[str, Account | None] = {}
+
+    async def account(self, id_: str) -> Account | None:
+        if id_ not in self._accounts:
+            revision = await self._store.read(id_)
+            self.generations[START + id_] = 0 if revision is None else revision.generation
+            self._accounts[id_] = revision.account if revision and self._is_in_service(revision.account) else None
+        return self._accounts[id_]
+
+    async def key(self, access_key_id: str) -> Credential | None:
+        if (in_file := self.file.find(access_key_id)) is not None:
+            return in_file
+        id_ = account_id_in(access_key_id)
+        account = None if id_ is None else await self.account(id_)
+        key = None if account is None else account.find(AccessKey, access_key_id)
+        if account is None or key is None or not key.is_active:
+            return None
+        principal = principals.of_key(account, key, self._is_operator(account))
+        return Credential(Identity(access_key_id, account.name, issued=principal), account.secret_of(key))
+
+    async def session(self, session: Session) -> Identity:
+        if session.provider is not None:
+            await self._entity(Provider, session.provider)
+            parent = NOBODY
+        else:
+            origin = await self.key(session.origin)
+            if origin is None or _fingerprint(origin) != session.fingerprint:
+                raise InvalidToken(_REVOKED)
+            parent = origin.identity.principal
+        for reference in session.roles:
+            account, role = await self._entity(Role, reference)
+            parent = principals.assumed(principals.of_holder(account, role, self._is_operator(account)), parent)
+        needs_records = any(limit.arns for limit in session.limits)
+        found = await self.account(account_id(parent.account)) if needs_records else None
+        principal = principals.of_session(found or Account(parent.account), parent, session)
+        return Identity("", principal.account, principal.is_root and not principal.limits, principal)
+
+    async def _entity(self, kind: type[E], reference: Reference) -> tuple[Account, E]:
+        account = await self.account(account_id(reference.account))
+        entity = None if account is None else account.find(kind, reference.name)
+        if account is None or entity is None or entity.unique_id != reference.unique_id:
+            raise InvalidToken(_REVOKED)
+        return account, entity
+
+    def _is_in_service(self, account: Account) -> bool:
+        """Removing an account from the keys file also locks out its users."""
+        tenant = account.find(Tenant, account.name)
+        return self.file.has_account(account.name) if tenant is None else not tenant.is_suspended
+
+    def _is_operator(self, account: Account) -> bool:
+        return self.file.is_operator(account.name) and account.find(Tenant, account.name) is None
+
+
+def _fingerprint(credential: Credential) -> str:
+    """Changes when a key of the file gets another secret or another account."""
+    return derive_secret(credential.secret.encode(), f"fingerprint {credential.identity.name}")[:16]

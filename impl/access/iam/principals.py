@@ -1,0 +1,83 @@
+"""Collects what the evaluator needs to know about a user, a role, a key or a session from its account. Pure."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from impl.access.arns import account_id, sts_arn
+from impl.access.iam.account import Account
+from impl.access.iam.records import AccessKey, Group, ManagedPolicy, PolicyHolder, Role, User
+from impl.access.iam.sessions import Session, SessionPolicies
+from impl.access.policy import Policy, deny_all, or_deny_all, parse_identity
+from impl.access.policy_conditions import iso_time, of_tags
+from impl.access.principal import BOUNDARY, Limit, Principal, described, of_account
+
+
+def of_holder(account: Account, holder: PolicyHolder, is_operator: bool) -> Principal:
+    """A user with its groups, or a role; for simulations also a group."""
+    arn = account.arn(holder)
+    context = {
+        **described(account.name, "AssumedRole" if isinstance(holder, Role) else "User", arn, holder.unique_id),
+        **of_tags("aws:principaltag/", holder.tags),
+    }
+    holders = [holder]
+    if isinstance(holder, User):
+        context["aws:username"] = holder.name
+        holders += [account.get(Group, name) for name in holder.groups]
+    policies = tuple(policy for each in holders for policy in _policies_of(account, each))
+    limits = (Limit(BOUNDARY, (_managed(account, holder.boundary),)),) if holder.boundary else ()
+    names = frozenset({arn, holder.unique_id})
+    return Principal(account.name, arn, names, context, policies, limits, is_operator=is_operator)
+
+
+def of_key(account: Account, key: AccessKey, is_operator: bool) -> Principal:
+    """The owner of a key, within the key's own policy."""
+    if key.user:
+        owner = of_holder(account, account.get(User, key.user), is_operator)
+    else:
+        owner = of_account(account.name, key.name)
+    limits = (_limit(account, "key policy", SessionPolicies(key.policy)),) if key.policy else ()
+    return replace(owner, names=owner.names | {key.name}, limits=(*owner.limits, *limits))
+
+
+def assumed(role: Principal, caller: Principal) -> Principal:
+    """A role as assumed by a caller. What narrows the caller also narrows the role, or it would be a way out."""
+    return replace(role, limits=(*role.limits, *caller.narrowing))
+
+
+def of_session(account: Account, parent: Principal, session: Session) -> Principal:
+    """A session of a role or of a key's owner: the parent's policies and limits, and further limits."""
+    arn = parent.arn
+    context = {**parent.context, **session.context, **of_tags("aws:principaltag/", session.tags)}
+    context |= {"aws:tokenissuetime": iso_time(session.issued_s), "aws:multifactorauthpresent": "false"}
+    if session.name:
+        arn, unique_id = named_session(account.name, session)
+        context["aws:userid"] = unique_id
+    limits = tuple(_limit(account, "session policy", policies) for policies in session.limits)
+    return replace(parent, arn=arn, names=parent.names | {arn}, context=context, limits=(*parent.limits, *limits))
+
+
+def named_session(account: str, session: Session) -> tuple[str, str]:
+    """The ARN and the unique id of a role's session or of a federated user."""
+    if not session.roles:
+        return sts_arn(account, f"federated-user/{session.name}"), f"{account_id(account)}:{session.name}"
+    role = session.roles[-1]
+    return sts_arn(account, f"assumed-role/{role.name}/{session.name}"), f"{role.unique_id}:{session.name}"
+
+
+def _policies_of(account: Account, holder: PolicyHolder) -> Iterator[Policy]:
+    for name, document in holder.inline.items():
+        yield or_deny_all(parse_identity, document, f"policy {name} of {holder.kind} {holder.name}")
+    for arn in holder.attached:
+        yield _managed(account, arn)
+
+
+def _managed(account: Account, arn: str) -> Policy:
+    policy = account.at(ManagedPolicy, arn)
+    if policy is None:
+        return deny_all(arn, "missing")
+    return or_deny_all(parse_identity, policy.versions[policy.default].document, f"policy {policy.name}")
+
+
+def _limit(account: Account, kind: str, policies: SessionPolicies) -> Limit:
+    inline = [or_deny_all(parse_identity, policies.document, f"the {kind}")] if policies.document else []
+    return Limit(kind, (*inline, *(_managed(account, arn) for arn in policies.arns)))

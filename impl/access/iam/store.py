@@ -1,0 +1,147 @@
+"""Keeps each account in one register. Spec: `account` in Access.tla.
+
+One register makes every IAM call a transaction, and lets a request learn with a single read that nothing about its
+caller has changed. To keep changes cheap in a large account, the body is a snapshot, and an attribute has the changes
+since. When that attribute is full, the next change writes a new snapshot.
+"""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import AsyncIterator
+from dataclasses import dataclass, replace
+from typing import Final, Protocol
+
+import msgspec
+
+from impl.access.arns import account_id
+from impl.access.iam.account import Account, Changes
+from impl.access.iam.errors import InvalidInput, LimitExceeded
+from impl.access.iam.records import AnyRecord
+from impl.doors import Random
+from impl.errors import InternalError
+from impl.keys import cluster_keys
+from impl.model import CONTROL_START, Head, Stored
+from impl.protocol.change import Condition
+
+START: Final = CONTROL_START + "iam/"
+JOURNAL_BYTES_MAX: Final = 16 * 1024
+ACCOUNT_BYTES_MAX: Final = 16 * 1024 * 1024
+SMALL_GROWTH_BYTES: Final = 32
+"""Even a full account takes a change that adds no more than this, such as the deactivation of a key."""
+
+_SNAPSHOT: Final = msgspec.json.Decoder(dict[str, AnyRecord])
+_JOURNAL: Final = msgspec.json.Decoder(dict[str, AnyRecord | None])
+
+
+class Snapshot:
+    """The encoded records of an account, as a body for the node to read."""
+
+    def __init__(self, account: Account) -> None:
+        self._rest = msgspec.json.encode(account.records)
+        self.size_bytes: int | None = len(self._rest)
+
+    async def read(self) -> bytes:
+        """All bytes, and then none."""
+        piece, self._rest = self._rest, b""
+        return piece
+
+
+class Registers(cluster_keys.Registers, Protocol):
+    """What the store needs of a node."""
+
+    async def store(self, path: str, body: Snapshot) -> Stored: ...
+    def body(self, path: str, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]: ...
+
+
+@dataclass(frozen=True)
+class Revision:
+    """An account as of one generation of its register: `snapshot`, stored as `body`, with `journal` applied."""
+
+    account: Account
+    generation: int
+    sealed_key: str
+    snapshot: Account
+    body: Stored | None
+    journal: Changes
+
+
+class AccountStore:
+    """Reads and changes accounts. Every read asks the node; only the decoding is cached."""
+
+    def __init__(self, node: Registers, keys: cluster_keys.ClusterKeys, random: Random) -> None:
+        self._node = node
+        self._keys = keys
+        self._random = random
+        self._decoded: dict[str, Revision] = {}
+        self._decoding: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+
+    async def read(self, id_: str) -> Revision | None:
+        """The account with this id, or None. Raises the errors of reads, and InternalError if it is unreadable."""
+        path = START + id_
+        head = await self._node.head(path)
+        if head is None or head.deleted:
+            return None
+        async with self._decoding[path]:
+            known = self._decoded.get(path)
+            if known is None or known.generation < head.generation:
+                known = self._decoded[path] = await self._decode(path, head, known)
+            return known
+
+    async def open(self, name: str) -> Revision:
+        """The account of this name; an empty one if nothing was stored yet. Raises InvalidInput if its id is taken."""
+        revision = await self.read(account_id(name))
+        if revision is None:
+            empty = Account(name, {}, bytes.fromhex(self._random.token() + self._random.token()))
+            return Revision(empty, 0, "", empty, None, {})
+        if revision.account.name != name:
+            raise InvalidInput(f"The id {account_id(name)} of {name} is that of another account; use another name.")
+        return revision
+
+    async def commit(self, found: Revision, changes: Changes) -> bool:
+        """Make the changes if the account is still as found, and return whether it was. Spec: Commit.
+
+        Raises LimitExceeded, and the errors of writes.
+        """
+        account, body, path = found.account, found.body, START + account_id(found.account.name)
+        _check_room(found, changes)
+        journal = msgspec.json.encode(found.journal | changes)
+        if body is None or len(journal) > JOURNAL_BYTES_MAX:
+            body, journal = await self._node.store(path, Snapshot(account.changed(changes))), b"{}"
+        sealed_key = found.sealed_key or await self._keys.seal(account.key, path)
+        unchanged = Condition("generation_is", generation=found.generation) if found.generation else Condition("absent")
+        written = await self._node.write(
+            path,
+            body,
+            condition=unchanged,
+            write_id=None,
+            content_type="",
+            attributes=(("account", account.name), ("key", sealed_key), ("journal", journal.decode())),
+        )
+        return written.outcome != "refused"
+
+    async def _decode(self, path: str, head: Head, earlier: Revision | None) -> Revision:
+        kept = dict(head.attributes)
+        body = Stored(head.body, head.parts, head.size_bytes, head.etag or "")
+        try:
+            if earlier is not None and earlier.body == body:
+                snapshot = earlier.snapshot
+            else:
+                snapshot = Account(kept["account"], _SNAPSHOT.decode(await self._bytes_of(path, head)))
+            journal: Changes = dict(_JOURNAL.decode(kept["journal"]))
+        except msgspec.DecodeError as error:
+            raise InternalError(f"{path} cannot be read: {error}; if other nodes are newer, upgrade this one") from None
+        account = replace(snapshot.changed(journal), key=self._keys.open(kept["key"], path))
+        return Revision(account, head.generation, kept["key"], snapshot, body, journal)
+
+    async def _bytes_of(self, path: str, head: Head) -> bytes:
+        if head.body is not None:
+            return head.body
+        return b"".join([bytes(piece) async for piece in self._node.body(path, head, 0, head.size_bytes)])
+
+
+def _check_room(found: Revision, changes: Changes) -> None:
+    if found.body is None or found.body.size_bytes <= ACCOUNT_BYTES_MAX:
+        return
+    before = {place: found.account.records.get(place) for place in changes}
+    if len(msgspec.json.encode(changes)) > len(msgspec.json.encode(before)) + SMALL_GROWTH_BYTES:
+        raise LimitExceeded(f"The account has {found.body.size_bytes} bytes of records; up to {ACCOUNT_BYTES_MAX} fit.")

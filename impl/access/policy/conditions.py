@@ -1,0 +1,227 @@
+"""The Condition block of a statement: its operators (IAM User Guide, "Condition operators")."""
+
+import operator
+import re
+from collections.abc import Callable, Sequence
+from datetime import UTC, datetime
+from functools import lru_cache
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
+from typing import Final, TypeVar
+
+import msgspec
+
+from impl.access.arns import normalised
+from impl.access.errors import InvalidRequest, MalformedPolicy
+from impl.access.policy.variables import expanded, literal
+from impl.access.policy.wildcards import PATTERN_CHARS_MAX, matches
+from impl.access.policy_conditions import COPY_SOURCE, EXISTING_TAG, VARYING, Context, is_known
+
+T = TypeVar("T")
+
+NARROW_PREFIX_BITS: Final = {4: 8, 6: 32}
+"""The shortest prefix, by IP version, with which a network does not count as public."""
+VALUE_CHARS_MAX: Final = 4096
+"""The longest value of a request that is compared, except for equality."""
+_NAMING_CALLERS: Final = frozenset({"aws:username", "aws:userid", "aws:principalarn", "aws:principalaccount"})
+_FOR_ALL: Final = "ForAllValues"
+_FOR_ANY: Final = "ForAnyValue"
+_ARN_COLONS: Final = 5
+
+
+class Condition(msgspec.Struct, frozen=True, eq=False):
+    """An operator applied to a key: true if any of the values matches, or, for a negated operator, if none does.
+
+    `quantifier` says how many of a request's values must pass, if it has several: ForAllValues, ForAnyValue or "".
+    """
+
+    operator: str
+    key: str
+    values: tuple[str, ...]
+    if_exists: bool = False
+    quantifier: str = ""
+    has_variables: bool = False
+
+    def holds(self, context: Context) -> bool:
+        """Whether it is true.
+
+        Raises InvalidRequest for a value that is too long to compare: a wrong guess could miss a denial or grant a
+        permission.
+        """
+        found = context.get(self.key, ())
+        given = (found,) if isinstance(found, str) else found
+        if self.operator == "Null":
+            return ("false" if given else "true") in self.values
+        if not given and self.if_exists:
+            return True
+        is_negated = self.operator in _NEGATED
+        needs_all = self.quantifier == _FOR_ALL if self.quantifier else is_negated
+        return (all if needs_all else any)(self._matches(value, context) != is_negated for value in given)
+
+    def _matches(self, value: str, context: Context) -> bool:
+        test = _OPERATORS[self.operator]
+        if len(value) > VALUE_CHARS_MAX and test is not operator.eq:
+            raise InvalidRequest(
+                f"A policy looks at a value of this request that has {len(value)} characters, such as a header; up to "
+                f"{VALUE_CHARS_MAX} are read"
+            )
+        if not self.has_variables:
+            return any(test(wanted, value) for wanted in self.values)
+        as_patterns = test in (matches, _arn_matches)
+        value = literal(value) if as_patterns else value
+        return any(test(wanted, value) for wanted in expanded(self.values, context, as_patterns=as_patterns))
+
+    @property
+    def is_shared(self) -> bool:
+        """Whether its outcome is the same for all objects of a request."""
+        return not self.has_variables and not self.key.startswith(VARYING)
+
+    @property
+    def is_on_tags(self) -> bool:
+        """Whether it tests the tags of a stored object."""
+        return self.key.startswith(EXISTING_TAG)
+
+    @property
+    def narrows(self) -> bool:
+        """Whether it restricts callers to specific networks or names."""
+        if self.if_exists or self.has_variables or self.quantifier == _FOR_ALL or self.operator not in _TESTS:
+            return False
+        if self.key in _NAMING_CALLERS:
+            return self.operator.startswith(("String", "Arn")) and {"*", "?"}.isdisjoint("".join(self.values))
+        networks = [_network(value) for value in self.values] if self.operator == "IpAddress" else [None]
+        return self.key == "aws:sourceip" and all(
+            network is not None and network.prefixlen >= NARROW_PREFIX_BITS[network.version] for network in networks
+        )
+
+
+def condition(name: str, key: str, values: Sequence[str], with_variables: bool) -> Condition:
+    """Parse a condition. Raises MalformedPolicy for an unsupported operator or key, and for values of a wrong type."""
+    quantifier, _, operator_name = name.removesuffix("IfExists").rpartition(":")
+    if quantifier not in ("", _FOR_ALL, _FOR_ANY) or operator_name not in ("Null", *_OPERATORS):
+        raise MalformedPolicy(f"Invalid Condition type : {name[:80]}")
+    if not is_known(key.lower()):
+        raise MalformedPolicy(f"Policy has an invalid condition key: {key[:80]} is not one that is kept here")
+    if not values:
+        raise MalformedPolicy(f"Policy has a condition without values: {name} {key}")
+    wanted = tuple(_value(operator_name, key, value) for value in values)
+    has_variables = with_variables and any("${" in value for value in wanted)
+    return Condition(operator_name, key.lower(), wanted, name.endswith("IfExists"), quantifier, has_variables)
+
+
+def _value(name: str, key: str, value: str) -> str:
+    """A value of a condition in the form in which it is compared."""
+    kind = "Bool" if name == "Null" else next((one for one in _KINDS if one in name), "String")
+    if len(value) > PATTERN_CHARS_MAX:
+        raise MalformedPolicy(f"A value in condition {name} {key} is longer than {PATTERN_CHARS_MAX} characters")
+    if kind in _KINDS and _KINDS[kind](value) is None:
+        raise MalformedPolicy(f"Invalid value in condition {name} {key}: {value[:80]!r}")
+    if kind == "Bool":
+        return value.lower()
+    return value.removeprefix("/") if key.lower() == COPY_SOURCE else normalised(value)
+
+
+def _arn_matches(wanted: str, value: str) -> bool:
+    """Each of the six components of an ARN is matched by itself."""
+    if wanted.count(":") < _ARN_COLONS:
+        return matches(wanted, value)
+    patterns, components = wanted.split(":", _ARN_COLONS), value.split(":", _ARN_COLONS)
+    return len(patterns) == len(components) and all(map(matches, patterns, components))
+
+
+@lru_cache(maxsize=8)
+def _caseless(value: str) -> str:
+    """The value without the distinction of case. Cached, as a policy may compare thousands of texts with one value."""
+    return value.casefold()
+
+
+def _truth(text: str) -> bool | None:
+    return {"true": True, "false": False}.get(text.lower())
+
+
+def _number(text: str) -> float | None:
+    return float(text) if re.fullmatch(r"-?[0-9]{1,30}(\.[0-9]{1,30})?", text) else None
+
+
+def _moment_s(text: str) -> float | None:
+    """Parse seconds since the epoch, or an ISO 8601 time, which is UTC unless it has a time zone."""
+    if (seconds := _number(text)) is not None:
+        return seconds
+    try:
+        moment = datetime.fromisoformat(text)
+        return (moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp()
+    except (ValueError, OverflowError):
+        return None
+
+
+@lru_cache(maxsize=1024)
+def _network(text: str) -> IPv4Network | IPv6Network | None:
+    try:
+        return ip_network(text, strict=False)
+    except ValueError:
+        return None
+
+
+@lru_cache(maxsize=1024)
+def address_of(text: str) -> IPv4Address | IPv6Address | None:
+    """An IP address, as IPv4 if it is one mapped to IPv6; None if the text is none."""
+    try:
+        address = ip_address(text)
+    except ValueError:
+        return None
+    mapped = address.ipv4_mapped if isinstance(address, IPv6Address) else None
+    return mapped or address
+
+
+def _is_in_network(wanted: str, value: str) -> bool:
+    network, address = _network(wanted), address_of(value)
+    return network is not None and address is not None and address in network
+
+
+def _compared(read: Callable[[str], T | None], compare: Callable[[T, T], bool]) -> Callable[[str, str], bool]:
+    """Build a test that compares a request's value with the policy's. It is false if a value cannot be parsed."""
+    # a policy may compare thousands of its values with one of a request, for each key that the request names
+    read_wanted, read_value = lru_cache(maxsize=4096)(read), lru_cache(maxsize=8)(read)
+
+    def test(wanted: str, value: str) -> bool:
+        left, right = read_value(value), read_wanted(wanted)
+        return left is not None and right is not None and compare(left, right)
+
+    return test
+
+
+_KINDS: Final[dict[str, Callable[[str], object | None]]] = {
+    "Bool": _truth,
+    "Numeric": _number,
+    "Date": _moment_s,
+    "IpAddress": _network,
+}
+_COMPARISONS: Final[dict[str, Callable[[float, float], bool]]] = {
+    "Equals": operator.eq,
+    "LessThan": operator.lt,
+    "LessThanEquals": operator.le,
+    "GreaterThan": operator.gt,
+    "GreaterThanEquals": operator.ge,
+}
+_TESTS: Final[dict[str, Callable[[str, str], bool]]] = {
+    "StringEquals": operator.eq,
+    "StringEqualsIgnoreCase": lambda wanted, value: wanted.casefold() == _caseless(value),
+    "StringLike": matches,
+    "ArnEquals": _arn_matches,
+    "ArnLike": _arn_matches,
+    "BinaryEquals": operator.eq,
+    "Bool": _compared(_truth, operator.eq),
+    "IpAddress": _is_in_network,
+    **{f"Numeric{name}": _compared(_number, compare) for name, compare in _COMPARISONS.items()},
+    **{f"Date{name}": _compared(_moment_s, compare) for name, compare in _COMPARISONS.items()},
+}
+_NEGATED: Final = {
+    "StringNotEquals": "StringEquals",
+    "StringNotEqualsIgnoreCase": "StringEqualsIgnoreCase",
+    "StringNotLike": "StringLike",
+    "ArnNotEquals": "ArnEquals",
+    "ArnNotLike": "ArnLike",
+    "NotIpAddress": "IpAddress",
+    "NumericNotEquals": "NumericEquals",
+    "DateNotEquals": "DateEquals",
+}
+_OPERATORS: Final = _TESTS | {name: _TESTS[positive] for name, positive in _NEGATED.items()}
+"""By operator: the test of a policy's value against a request's, before any negation."""

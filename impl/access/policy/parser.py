@@ -1,0 +1,259 @@
+"""Parses the three kinds of policy: of a bucket, of an identity, and the trust policy of a role.
+
+A policy that we could not enforce to the letter is refused when it is put, because ignoring a condition may grant what
+it was meant to deny.
+"""
+
+import json
+import re
+from collections.abc import Callable, Iterator, Sequence
+from functools import lru_cache
+from typing import Any, Final, Literal, TypeVar
+
+import msgspec
+
+from impl.access.actions import ON_BUCKETS, ON_OBJECTS
+from impl.access.arns import S3_ARN, normalised
+from impl.access.errors import MalformedPolicy
+from impl.access.policy.conditions import condition
+from impl.access.policy.statements import ALLOW, DENY, Pick, Policy, Principals, Statement, deny_all
+from impl.access.policy.variables import keys_in
+from impl.access.policy.wildcards import PATTERN_CHARS_MAX, matches, searched_chars
+from impl.access.policy_conditions import EXISTING_TAG, is_known
+
+Text = TypeVar("Text", str, bytes)
+
+POLICY_BYTES_MAX: Final = 20 * 1024
+ACTION_CHARS_MAX: Final = 128
+"""Twice the length of the longest action; each pattern is compared with all actions."""
+SEARCHED_CHARS_MAX: Final = 1024
+"""For all patterns of a policy together: anybody's request is compared with them, and so is each key that it names."""
+VARIABLE_CHARS: Final = 64
+"""What a variable counts for in a pattern that is searched for."""
+
+_CALLERS: Final = frozenset({"AWS", "CanonicalUser"})
+_TRUSTED: Final = frozenset({"AWS", "Federated", "Service"})
+_ACTION: Final = re.compile(r"\*|[A-Za-z0-9-]+:[A-Za-z0-9*?]+")
+
+_Strings = str | list[str]
+_Scalar = str | bool | int | float
+
+
+class _Statement(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
+    effect: Literal["Allow", "Deny"]
+    sid: str = ""
+    principal: str | dict[str, _Strings] | None = None
+    not_principal: str | dict[str, _Strings] | None = None
+    action: _Strings | None = None
+    not_action: _Strings | None = None
+    resource: _Strings | None = None
+    not_resource: _Strings | None = None
+    condition: dict[str, dict[str, _Scalar | list[_Scalar]]] = {}
+
+    @property
+    def names_resources(self) -> bool:
+        return self.resource is not None or self.not_resource is not None
+
+    def patterns(self) -> Iterator[str]:
+        """Everything in which wildcards count."""
+        for strings in (self.action, self.not_action, self.resource, self.not_resource):
+            yield from (strings,) if isinstance(strings, str) else strings or ()
+        for name, keys in self.condition.items():
+            if "Like" in name or "Arn" in name:
+                for values in keys.values():
+                    yield from map(_plain, values if isinstance(values, list) else [values])
+
+
+class _Document(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
+    statement: _Statement | list[_Statement]
+    version: Literal["2012-10-17", "2008-10-17"] = "2008-10-17"
+    id: str = ""
+
+
+@lru_cache(maxsize=256)
+def parse(document: bytes, bucket: str) -> Policy:
+    """Parse a bucket's policy; results are cached. Raises MalformedPolicy, which states the fault."""
+
+    def checked(parsed: _Statement) -> Principals:
+        actions, is_not_action = _actions(parsed)
+        resources, is_not_resource = _resources(parsed)
+        for resource in resources:
+            _check_resource(resource, bucket)
+        for action in actions:
+            _check_action(action, resources, bucket, is_any=is_not_action or is_not_resource)
+        return _principals(parsed, _CALLERS)
+
+    return _policy(document, "the bucket's policy", checked)
+
+
+@lru_cache(maxsize=16_384)
+def parse_identity(document: str, label: str) -> Policy:
+    """Like `parse`, for a policy of a user, group, role or session. It may name the actions of any service."""
+
+    def checked(parsed: _Statement) -> None:
+        if parsed.principal is not None or parsed.not_principal is not None:
+            raise MalformedPolicy("Policy document should not specify a principal.")
+        for resource in _resources(parsed)[0]:
+            if len(resource) > PATTERN_CHARS_MAX or not (resource == "*" or resource.startswith("arn:")):
+                raise MalformedPolicy(f'Resource {resource[:200]} must be in ARN format or "*".')
+
+    return _policy(document.encode(), label, checked)
+
+
+@lru_cache(maxsize=256)
+def parse_trust(document: str, label: str) -> Policy:
+    """Like `parse`, for the policy that says who may assume a role."""
+
+    def checked(parsed: _Statement) -> Principals:
+        if parsed.names_resources:
+            raise MalformedPolicy("Has prohibited field Resource")
+        if not all(action.lower().startswith("sts:") for action in _actions(parsed)[0]):
+            raise MalformedPolicy("AssumeRole policy may only specify STS AssumeRole actions.")
+        return _principals(parsed, _TRUSTED)
+
+    return _policy(document.encode(), label, checked)
+
+
+def or_deny_all(parser: Callable[[Text, str], Policy], document: Text, name: str) -> Policy:
+    """Parse a stored policy. One that cannot be read, perhaps because a newer server wrote it, denies everything."""
+    try:
+        return parser(document, name)
+    except MalformedPolicy:
+        return deny_all(name, "unreadable")
+
+
+def _policy(document: bytes, label: str, checked: Callable[[_Statement], Principals | None]) -> Policy:
+    """`checked` applies the rules for one kind of policy to a statement, and returns its principals."""
+    parsed = _document(document)
+    statements = parsed.statement if isinstance(parsed.statement, list) else [parsed.statement]
+    if not statements:
+        raise MalformedPolicy("Missing required field Statement")
+    patterns = [pattern for statement in statements for pattern in statement.patterns() if searched_chars(pattern)]
+    searched = sum(searched_chars(pattern) + VARIABLE_CHARS * pattern.count("${") for pattern in patterns)
+    if searched > SEARCHED_CHARS_MAX:
+        raise MalformedPolicy(
+            f"The policy's patterns have {searched} characters between two * or in a pattern with ?; up to "
+            f"{SEARCHED_CHARS_MAX} are allowed"
+        )
+    with_variables = parsed.version == "2012-10-17"
+    return Policy(label, (_statement(one, at, checked(one), with_variables) for at, one in enumerate(statements, 1)))
+
+
+def _document(document: bytes) -> _Document:
+    if len(document) > POLICY_BYTES_MAX:
+        raise MalformedPolicy(f"The policy has {len(document)} bytes; up to {POLICY_BYTES_MAX} are allowed")
+    try:
+        raw = json.loads(document.decode(), object_pairs_hook=_once_each, parse_constant=_no_constant)
+        msgspec.json.encode(raw)  # refuses lone surrogates
+    except (ValueError, RecursionError):
+        raise MalformedPolicy("This policy contains invalid Json") from None
+    try:
+        return msgspec.convert(raw, _Document)
+    except msgspec.ValidationError as error:
+        raise MalformedPolicy(f"The policy is not valid: {error}") from None
+
+
+def _once_each(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    """Refuse repeated names, as parsers differ in which value they use."""
+    members = dict(pairs)
+    if len(members) < len(pairs):
+        raise ValueError("a name comes twice")
+    return members
+
+
+def _no_constant(name: str) -> None:
+    raise ValueError(f"{name} is not JSON")
+
+
+def _statement(parsed: _Statement, number: int, principals: Principals | None, with_variables: bool) -> Statement:
+    actions, is_not_action = _actions(parsed)
+    resources, is_not_resource = _resources(parsed) if parsed.names_resources else (("*",), False)
+    tests = [
+        (name, key, [_plain(value) for value in (values if isinstance(values, list) else [values])])
+        for name, keys in parsed.condition.items()
+        for key, values in keys.items()
+    ]
+    texts = (*resources, *(value for _, _, values in tests for value in values))
+    variables = frozenset(keys_in(texts if with_variables else ()))
+    for key in variables:
+        if not is_known(key.lower()) or key.lower().startswith(EXISTING_TAG):
+            raise MalformedPolicy(f"Policy has an invalid variable: {key[:80]} cannot be used as one here")
+    return Statement(
+        label=parsed.sid or str(number),
+        effect=ALLOW if parsed.effect == "Allow" else DENY,
+        principals=principals,
+        actions=Pick([action.lower() for action in actions], is_not_action),
+        resources=Pick(resources, is_not_resource, with_variables),
+        conditions=tuple(condition(*test, with_variables) for test in tests),
+        keys=variables | {key for _, key, _ in tests},
+    )
+
+
+def _actions(parsed: _Statement) -> tuple[tuple[str, ...], bool]:
+    value, is_negated = _one_of("Action", parsed.action, parsed.not_action)
+    actions = _strings("Action", value)
+    for action in actions:
+        if len(action) > ACTION_CHARS_MAX or not _ACTION.fullmatch(action):
+            raise MalformedPolicy(f"Policy has invalid action: {action[:200]}")
+    return actions, is_negated
+
+
+def _resources(parsed: _Statement) -> tuple[tuple[str, ...], bool]:
+    value, is_negated = _one_of("Resource", parsed.resource, parsed.not_resource)
+    return tuple(map(normalised, _strings("Resource", value))), is_negated
+
+
+def _one_of(name: str, positive: Any, negative: Any) -> tuple[Any, bool]:
+    if (positive is None) == (negative is None):
+        raise MalformedPolicy(f"A statement needs {name} or Not{name}, and not both")
+    return (positive, False) if positive is not None else (negative, True)
+
+
+def _strings(name: str, value: _Strings) -> tuple[str, ...]:
+    strings = (value,) if isinstance(value, str) else tuple(value)
+    if not strings:
+        raise MalformedPolicy(f"{name} is empty")
+    return strings
+
+
+def _principals(parsed: _Statement, kinds: frozenset[str]) -> Principals:
+    value, is_negated = _one_of("Principal", parsed.principal, parsed.not_principal)
+    if is_negated and parsed.effect == "Allow":
+        raise MalformedPolicy("Allow with NotPrincipal is not supported: it would let in everybody else, known or not")
+    groups = {"AWS": "*"} if value == "*" else value if isinstance(value, dict) and value.keys() <= kinds else {}
+    names = [
+        normalised(name) if kind in _CALLERS else f"{kind} {normalised(name)}"  # no account has a space in its name
+        for kind, group in groups.items()
+        for name in _strings("Principal", group)
+    ]
+    if not names or any(not name or ("*" in name and name != "*") for name in names):
+        raise MalformedPolicy(f'Invalid principal in policy: {str(value)[:200]}; use "*", or {{"AWS": [names]}}')
+    return Principals(frozenset(names), is_negated)
+
+
+def _check_action(action: str, resources: Sequence[str], bucket: str, is_any: bool) -> None:
+    on_buckets, on_objects = _kinds_of_action(action.lower())
+    if not on_buckets and not on_objects:
+        raise MalformedPolicy(f"Policy has invalid action: {action[:200]}")
+    names = [resource.removeprefix(S3_ARN) for resource in resources]
+    has_bucket = any(matches(name, bucket) for name in names)
+    has_objects = any("/" in name or "*" in name for name in names)
+    if not is_any and not (on_buckets and has_bucket) and not (on_objects and has_objects):
+        raise MalformedPolicy(f"Action does not apply to any resource(s) in statement: {action[:200]}")
+
+
+@lru_cache(maxsize=1024)
+def _kinds_of_action(pattern: str) -> tuple[bool, bool]:
+    """Whether the pattern matches actions on buckets, and on objects."""
+    on_buckets = any(matches(pattern, known.lower()) for known in ON_BUCKETS)
+    return on_buckets, any(matches(pattern, known.lower()) for known in ON_OBJECTS)
+
+
+def _check_resource(resource: str, bucket: str) -> None:
+    name = resource.removeprefix(S3_ARN)
+    if len(name) > PATTERN_CHARS_MAX or name == resource or not matches(name.partition("/")[0], bucket):
+        raise MalformedPolicy(f"Policy has invalid resource: {resource[:200]}; use {S3_ARN}{bucket}, or that with /*")
+
+
+def _plain(value: _Scalar) -> str:
+    return str(value).lower() if isinstance(value, bool) else str(value)

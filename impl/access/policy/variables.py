@@ -1,0 +1,53 @@
+"""Policy variables: `${aws:username}`, `${aws:PrincipalTag/team, 'none'}`, and the escapes `${*}`, `${?}`, `${$}`.
+
+A variable's value is always literal. Otherwise a client could put `*` into a tag or a header, and match everything.
+"""
+
+import re
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from impl.access.errors import InvalidRequest, MalformedPolicy
+from impl.access.policy.wildcards import PATTERN_CHARS_MAX
+from impl.access.policy_conditions import Context
+
+_VARIABLE: Final = re.compile(r"\$\{(?:(?P<escaped>[*?$])|(?P<key>[^{},$*?]+)(?:, *'(?P<default>[^'{}]*)')?)\}")
+
+
+def keys_in(texts: Iterable[str]) -> Iterator[str]:
+    """The condition keys of all variables. Raises MalformedPolicy if a `${` does not begin a variable."""
+    for text in texts:
+        found = list(_VARIABLE.finditer(text))
+        if len(found) != text.count("${"):
+            raise MalformedPolicy(f"Policy has an invalid variable: {text[:200]}; use ${{key}} or ${{key, 'default'}}")
+        yield from (variable["key"].strip() for variable in found if variable["key"])
+
+
+def literal(text: str) -> str:
+    """The text with stand-ins for `*` and `?`: lone surrogates, which no decoded request contains."""
+    return text.replace("*", "\ud800").replace("?", "\ud801")
+
+
+def expanded(texts: Iterable[str], context: Context, *, as_patterns: bool) -> Iterator[str]:
+    """The texts with their variables replaced. As in AWS, a text is left out if one of its variables has no value.
+
+    Patterns must then be matched against `literal` texts. Raises InvalidRequest if a result is too long to compare.
+    """
+
+    def value_of(variable: re.Match[str]) -> str:
+        value = variable["escaped"] or context.get(variable["key"].strip().lower(), variable["default"])
+        if not isinstance(value, str):
+            raise KeyError(variable["key"])
+        return _bounded(literal(value) if as_patterns else value)
+
+    for text in texts:
+        try:
+            yield _bounded(_VARIABLE.sub(value_of, text))
+        except KeyError:
+            continue
+
+
+def _bounded(text: str) -> str:
+    if len(text) > PATTERN_CHARS_MAX:
+        raise InvalidRequest(f"A policy variable yields {len(text)} characters; up to {PATTERN_CHARS_MAX} are compared")
+    return text

@@ -1,0 +1,163 @@
+"""Serves IAM and STS: authenticates a request, runs its action as a transaction, and formats the answer.
+
+A call is authorised against the very state of the account that it then replaces. So a right that is revoked meanwhile
+cannot be used one last time, for example to grant it again. Spec: Authorize and Commit in Access.tla.
+"""
+
+import re
+from contextlib import nullcontext
+from dataclasses import replace
+from typing import Final
+
+from impl.access.auth import Verifier
+from impl.access.credentials import ANONYMOUS, Identity
+from impl.access.errors import AccessDenied, InvalidAccessKeyId, InvalidToken
+from impl.access.iam.account import Account
+from impl.access.iam.errors import InvalidAction, InvalidClientTokenId, MissingAuthenticationToken
+from impl.access.iam.records import Tenant
+from impl.access.policy_conditions import RequestProperties
+from impl.api.http.exchange import JSON_TYPE, Answer, HeaderPairs, Request, read_body
+from impl.api.iam import sts, tenants
+from impl.api.iam.call import Call
+from impl.api.iam.operations import ROWS, check_not_narrowed, perform
+from impl.api.iam.wire import Parameters, Result, as_json, as_xml
+from impl.api.node_face import Node
+from impl.api.s3.path_queues import PathQueues
+from impl.api.s3.wire import error_answers
+from impl.client import is_account
+from impl.errors import AmberioError, Overloaded
+
+BODY_BYTES_MAX: Final = 256 * 1024
+TRIES_MAX: Final = 64
+"""How often a change is tried if other nodes keep changing the same account."""
+SERVICES: Final = (
+    dict.fromkeys(ROWS, "iam") | dict.fromkeys(sts.ACTIONS, "sts") | dict.fromkeys(tenants.ACTIONS, "admin")
+)
+"""The prefix of each action in policies."""
+
+_READS: Final = ("Get", "List", "Simulate", "Assume", "Decode")
+_LEFT_TO_SESSIONS: Final = {
+    "sts:GetSessionToken": ("sts:GetCallerIdentity", "sts:AssumeRole"),
+    "sts:GetFederationToken": ("sts:GetCallerIdentity",),
+}
+"""As in AWS, the sessions that these actions issue may use nothing else of IAM and STS."""
+
+
+class IamApi:
+    """IAM and STS on one node. `issuers` are the URLs that accounts may register as OpenID Connect providers."""
+
+    def __init__(self, node: Node, verifier: Verifier, issuers: tuple[str, ...] = ()) -> None:
+        assert verifier.directory is not None
+        self._verifier = verifier
+        self._directory = verifier.directory
+        self._issuers = issuers
+        self._sts = sts.Sts(self._directory, issuers)
+        self._tenants = tenants.Tenants(node, self._directory)
+        self._changes = PathQueues()
+
+    async def handle(self, request: Request) -> Answer:
+        """The answer to a request of the query protocol."""
+        name = ""
+        try:
+            body = await read_body(request, BODY_BYTES_MAX)
+            parameters = Parameters.parse(request.query, body)
+            name = parameters.text("Action")
+            result = await self.run(await self._call(request, name, parameters, body))
+        except AmberioError as error:
+            self._verifier.add_reference(error, request.request_id)
+            return _refusal(request, name, error)
+        whole = {f"{name}Result": result, "ResponseMetadata": {"RequestId": request.request_id}}
+        if _wants_json(request):
+            return _answer(request, 200, as_json(result or {}))
+        return _answer(request, 200, as_xml(_endpoint(name), f"{name}Response", whole))
+
+    async def run(self, call: Call) -> Result | None:
+        """Carry out an authenticated call, on the current state of its account."""
+        if call.identity.anonymous:
+            return await self._perform(call)
+        session = await self._directory.session_of(call.identity)
+        if call.action not in _LEFT_TO_SESSIONS.get(session.issued_by, (call.action,)):
+            raise AccessDenied(f"Cannot call {call.action} with the credentials of {session.issued_by}")
+        account = _account_of(call)
+        is_read = call.action.partition(":")[2].startswith(_READS)
+        async with nullcontext() if is_read else self._changes.turn(account):
+            for _ in range(TRIES_MAX):
+                found = await self._directory.accounts.open(account)
+                # after the account: if the commit succeeds, these are the caller's rights in the state that it replaces
+                identity = await self._directory.refreshed(call.identity)
+                attempt = replace(call, identity=identity, account=found.account, changes={})
+                result = await self._perform(attempt)
+                if not attempt.changes or await self._directory.accounts.commit(found, attempt.changes):
+                    return result
+        raise Overloaded(f"the account {account} is being changed too often; try again")
+
+    async def _call(self, request: Request, name: str, parameters: Parameters, body: bytes) -> Call:
+        if name not in SERVICES:
+            raise InvalidAction(f"The action {name[:80]} is not offered here.")
+        request.operation = f"{_endpoint(name)}_{re.sub('(?<=[a-z])(?=[A-Z])|(?<=.)(?=[A-Z][a-z])', '_', name).lower()}"
+        now_s, identity = self._directory.clock.now_ms() // 1000, ANONYMOUS
+        if name != "AssumeRoleWithWebIdentity":
+            identity = await self._verifier.verify_query(request.method, request.query, request.headers, body, now_s)
+            if identity.anonymous:
+                raise MissingAuthenticationToken("Request is missing Authentication Token")
+        is_account(identity.owner)
+        seen = {header: value for header in ("referer", "user-agent") if (value := request.header(header.encode()))}
+        properties = RequestProperties(request.source_ip, request.is_tls, now_s, seen, {})
+        action, random = f"{SERVICES[name]}:{name}", self._directory.random
+        return Call(action, identity, properties, parameters, Account(identity.owner), random, self._issuers)
+
+    async def _perform(self, call: Call) -> Result | None:
+        service, _, name = call.action.partition(":")
+        if service == "iam":
+            return perform(ROWS[name], _as_tenant(call) if call.parameters.text("Tenant", "") else call)
+        if service == "sts":
+            result = await sts.ACTIONS[name](self._sts, call)
+        else:
+            call.require("*")
+            check_not_narrowed(call)
+            result = await tenants.ACTIONS[name](self._tenants, call)
+        call.parameters.refuse_unread()
+        return result
+
+
+def _account_of(call: Call) -> str:
+    """The account that a call reads or changes. Only operators get as far as the queue of another one."""
+    if call.action.startswith("admin:") and call.action != "admin:ListTenants":
+        call.require("*")
+        return call.parameters.text("TenantName")
+    if call.action.startswith("iam:") and (tenant := call.parameters.text("Tenant", "")):
+        call.require("*", action="admin:ManageTenant")
+        return tenant
+    return call.identity.owner
+
+
+def _as_tenant(call: Call) -> Call:
+    """An operator's call with our parameter Tenant, as if the tenant itself had made it."""
+    call.require("*", action="admin:ManageTenant")
+    check_not_narrowed(call)
+    tenant = call.account.get(Tenant, call.account.name)
+    return replace(call, identity=Identity(call.identity.access_key_id, tenant.name))
+
+
+def _endpoint(name: str) -> str:
+    return "sts" if name in sts.ACTIONS else "iam"
+
+
+def _wants_json(request: Request) -> bool:
+    return request.header(b"accept") == "application/json"
+
+
+def _answer(request: Request, status: int, body: bytes, headers: HeaderPairs = ()) -> Answer:
+    content_type = JSON_TYPE if _wants_json(request) else ("Content-Type", "text/xml")
+    return Answer(status, (content_type, ("x-amzn-RequestId", request.request_id), *headers), body, len(body))
+
+
+def _refusal(request: Request, name: str, error: AmberioError) -> Answer:
+    if isinstance(error, InvalidAccessKeyId | InvalidToken):
+        error = InvalidClientTokenId("The security token included in the request is invalid.")
+    reply = error_answers.answer(error)
+    request.error_code = reply.code
+    fault = {"Type": "Sender" if reply.status < 500 else "Receiver", "Code": reply.code, "Message": reply.message}
+    whole = {"Error": fault, "RequestId": request.request_id}
+    body = as_json(whole) if _wants_json(request) else as_xml(_endpoint(name), "ErrorResponse", whole)
+    return _answer(request, reply.status, body, reply.headers)

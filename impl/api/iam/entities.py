@@ -1,0 +1,203 @@
+"""Users, groups and roles: creating, reading, renaming and deleting them, their tags, and the members of groups."""
+
+from functools import partial
+from typing import Final
+
+from msgspec.structs import replace
+
+from impl.access.arns import account_id, iam_arn
+from impl.access.iam.errors import DeleteConflict, EntityAlreadyExists
+from impl.access.iam.records import Entity, Group, ManagedPolicy, PolicyHolder, Role, User
+from impl.access.policy import parse_trust
+from impl.api.iam import shapes
+from impl.api.iam.call import TAGS_MAX, Call, E, check_quota, check_size, items_of, keys_of_entity
+from impl.api.iam.keys import keys_of
+from impl.api.iam.wire import Result, date
+
+GROUPS_PER_USER_MAX: Final = 10
+TRUST_CHARS_MAX: Final = 4096
+SESSION_S_RANGE: Final = (3600, 12 * 3600)
+"""What a role's longest session can be set to."""
+
+
+def new(call: Call, kind: type[E]) -> E:
+    """An entity with the requested name, and nothing else yet. Raises EntityAlreadyExists."""
+    name = call.name(kind)
+    _check_free(call, kind, name)
+    return kind(name=name, created_s=call.now_s, unique_id=kind.id_prefix + call.random.token()[-17:].upper())
+
+
+def created(call: Call, entity: Entity) -> Result:
+    """Store a new entity at the requested path, and describe it."""
+    entity = replace(entity, path=call.parameters.text("Path", "/"))
+    call.put(entity)
+    return {entity.kind.title(): shapes.whole(call, entity)}
+
+
+def create_user(call: Call) -> Result:
+    """CreateUser."""
+    return created(call, replace(new(call, User), tags=call.tags(), boundary=_boundary(call)))
+
+
+def create_group(call: Call) -> Result:
+    """CreateGroup."""
+    return created(call, new(call, Group))
+
+
+def create_role(call: Call) -> Result:
+    """CreateRole."""
+    role, trust = _configured(call, new(call, Role)), _trust(call, "AssumeRolePolicyDocument")
+    return created(call, replace(role, tags=call.tags(), boundary=_boundary(call), trust=trust))
+
+
+def get(kind: type[Entity], call: Call) -> Result:
+    """GetRole, GetPolicy."""
+    return {kind.kind.title(): shapes.whole(call, call.entity(kind))}
+
+
+def get_user(call: Call) -> Result:
+    """GetUser; for a key of the account itself, the account."""
+    user, name = call.user(), call.account.name
+    if user is None:
+        return {"User": {"UserId": account_id(name), "Arn": iam_arn(name, "root"), "CreateDate": date(0)}}
+    return {"User": shapes.whole(call, user)}
+
+
+def get_group(call: Call) -> Result:
+    """GetGroup, with a page of its users."""
+    group = call.entity(Group)
+    users = call.page("Users", items_of(_members(call, group)), partial(shapes.listed, call))
+    return {"Group": shapes.whole(call, group), **users}
+
+
+def list_all(kind: type[Entity], call: Call) -> Result:
+    """ListUsers, ListGroups, ListRoles."""
+    return call.page(f"{kind.kind.title()}s", call.below_prefix(call.account.every(kind)), partial(shapes.listed, call))
+
+
+def delete(kind: type[PolicyHolder], call: Call) -> None:
+    """DeleteUser, DeleteGroup, DeleteRole. Raises DeleteConflict while anything belongs to the entity."""
+    holder = call.entity(kind)
+    left = {"detach all policies": bool(holder.attached), "delete policies": bool(holder.inline)}
+    if isinstance(holder, User):
+        left |= {"delete access keys": bool(keys_of(call, holder)), "remove it from its groups": bool(holder.groups)}
+    if isinstance(holder, Group):
+        left["remove users from group"] = bool(_members(call, holder))
+    if steps := [step for step, is_left in left.items() if is_left]:
+        raise DeleteConflict(f"Cannot delete entity, must {' and '.join(steps)} first.")
+    call.delete(holder)
+
+
+def update_user(call: Call) -> None:
+    """UpdateUser: its keys stay valid."""
+    user = call.entity(User)
+    name = _rename(call, user)
+    for key in keys_of(call, user):
+        call.put(replace(key, user=name))
+
+
+def update_group(call: Call) -> None:
+    """UpdateGroup: its users stay in it."""
+    group = call.entity(Group)
+    name = _rename(call, group)
+    for user in _members(call, group):
+        call.put(replace(user, groups=tuple(name if each == group.name else each for each in user.groups)))
+
+
+def update_role(call: Call) -> Result:
+    """UpdateRole."""
+    call.put(_configured(call, call.entity(Role)))
+    return {}
+
+
+def update_description(call: Call) -> Result:
+    """UpdateRoleDescription."""
+    role = replace(call.entity(Role), description=call.parameters.text("Description"))
+    call.put(role)
+    return {"Role": shapes.whole(call, role)}
+
+
+def update_trust(call: Call) -> None:
+    """UpdateAssumeRolePolicy."""
+    call.put(replace(call.entity(Role), trust=_trust(call, "PolicyDocument")))
+
+
+def add_to_group(call: Call) -> None:
+    """AddUserToGroup."""
+    group, user = call.entity(Group), call.entity(User)
+    groups = tuple(dict.fromkeys((*user.groups, group.name)))
+    check_quota("GroupsPerUser", groups, GROUPS_PER_USER_MAX)
+    call.put(replace(user, groups=groups))
+
+
+def remove_from_group(call: Call) -> None:
+    """RemoveUserFromGroup."""
+    group, user = call.entity(Group), call.entity(User)
+    call.put(replace(user, groups=tuple(name for name in user.groups if name != group.name)))
+
+
+def list_groups_of_user(call: Call) -> Result:
+    """ListGroupsForUser."""
+    groups = (call.account.get(Group, name) for name in call.entity(User).groups)
+    return call.page("Groups", items_of(groups), partial(shapes.listed, call))
+
+
+def tag(kind: type[Entity], call: Call) -> None:
+    """TagUser and its like."""
+    entity, added = call.entity(kind), call.tags()
+    tags = _tags_without(entity, *added) | added
+    check_quota("Tags", tags, TAGS_MAX)
+    call.put(replace(entity, tags=tags))
+
+
+def untag(kind: type[Entity], call: Call) -> None:
+    """UntagUser and its like."""
+    entity = call.entity(kind)
+    call.put(replace(entity, tags=_tags_without(entity, *call.parameters.texts("TagKeys"))))
+
+
+def list_tags(kind: type[Entity], call: Call) -> Result:
+    """ListUserTags and its like."""
+    return call.page("Tags", ((each["Key"], each) for each in shapes.tags(call.entity(kind))), dict)
+
+
+def _check_free(call: Call, kind: type[Entity], name: str) -> None:
+    if call.account.find(kind, name) is not None:
+        raise EntityAlreadyExists(f"{kind.kind.capitalize()} with name {name} already exists.")
+
+
+def _rename(call: Call, entity: Entity) -> str:
+    """Returns the new name. Policies name entities by ARN, so the caller needs the right for the new one, too."""
+    name = call.parameters.text(f"New{entity.kind.title()}Name", entity.name)
+    renamed = replace(entity, name=name, path=call.parameters.text("NewPath", entity.path))
+    call.require(call.account.arn(renamed), keys_of_entity(entity))
+    if name.lower() != entity.name.lower():
+        _check_free(call, type(entity), name)
+    call.delete(entity)
+    call.put(renamed)
+    return name
+
+
+def _members(call: Call, group: Group) -> list[User]:
+    return [user for user in call.account.every(User) if group.name in user.groups]
+
+
+def _boundary(call: Call) -> str:
+    arn = call.parameters.text("PermissionsBoundary", "")
+    return arn and call.account.arn(call.at(ManagedPolicy, arn))
+
+
+def _trust(call: Call, parameter: str) -> str:
+    document = call.document(parameter, parse_trust)
+    check_size("ACLSizePerRole", [document], TRUST_CHARS_MAX)
+    return document
+
+
+def _configured(call: Call, role: Role) -> Role:
+    longest_s = call.parameters.number("MaxSessionDuration", role.session_s_max, *SESSION_S_RANGE)
+    return replace(role, description=call.parameters.text("Description", role.description), session_s_max=longest_s)
+
+
+def _tags_without(entity: Entity, *keys: str) -> dict[str, str]:
+    gone = {key.lower() for key in keys}
+    return {key: value for key, value in entity.tags.items() if key.lower() not in gone}

@@ -1,0 +1,226 @@
+"""The actions of STS: sessions, who the caller is, and why a request was denied."""
+
+import dataclasses
+import re
+from functools import cached_property
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from impl.access.arns import account_id, sts_arn
+from impl.access.authorizer import context_of, not_authorized, request_of
+from impl.access.denials import open_reference
+from impl.access.errors import AccessDenied
+from impl.access.evaluator import Protection, evaluate
+from impl.access.iam.account import Account, account_id_in
+from impl.access.iam.directory import Directory
+from impl.access.iam.errors import (
+    InvalidAuthorizationMessageException,
+    InvalidInput,
+    MalformedPolicyDocument,
+    ValidationError,
+)
+from impl.access.iam.principals import named_session
+from impl.access.iam.records import ManagedPolicy, Role
+from impl.access.iam.sessions import Reference, Session, SessionPolicies
+from impl.access.policy import or_deny_all, parse_trust
+from impl.access.policy_conditions import Context
+from impl.access.principal import Principal
+from impl.api.iam.call import Call, check_quota, keys_of_entity, requested_tags
+from impl.api.iam.keys import limiting_policy
+from impl.api.iam.policies import ATTACHED_MAX
+from impl.api.iam.wire import Result, date
+from impl.errors import BadSeal, KeyUnavailable
+
+if TYPE_CHECKING:
+    from impl.api.iam.web_identity import Issuers
+
+HOUR_S: Final = 3600
+SESSION_S_MIN: Final = 900
+CHAIN_MAX: Final = 8
+"""How many roles a session may have assumed, one after the other."""
+CLAIMS_KEPT: Final = (":sub", ":aud", ":email", ":preferred_username", ":groups")
+"""The claims that the role's own policies see during the session; its trust policy sees all."""
+_ROLE_ARN: Final = re.compile(r"arn:aws:iam::([0-9]{12}):role/.+")
+_SOURCE_IDENTITY: Final = "aws:sourceidentity"
+
+
+class Sts:
+    """The actions of STS on one node. `issuers` are the URLs that web identities may come from."""
+
+    def __init__(self, directory: Directory, issuers: tuple[str, ...]) -> None:
+        self._directory = directory
+        self._allowed_issuers = issuers
+
+    async def caller_identity(self, call: Call) -> Result:
+        """GetCallerIdentity, which needs no permission."""
+        caller = call.identity.principal
+        return {"UserId": caller.context["aws:userid"], "Account": account_id(caller.account), "Arn": caller.arn}
+
+    async def key_account(self, call: Call) -> Result:
+        """GetAccessKeyInfo. As in AWS, it does not say whether a key of IAM exists."""
+        call.require("*")
+        key_id = call.parameters.text("AccessKeyId")
+        in_file = self._directory.ring.keys.find(key_id)
+        if (id_ := account_id(in_file.identity.name) if in_file else account_id_in(key_id)) is None:
+            raise ValidationError("Access key ID is not valid.")
+        return {"Account": id_}
+
+    async def decode(self, call: Call) -> Result:
+        """DecodeAuthorizationMessage, for the resource's owner and for operators."""
+        call.require("*")
+        try:
+            denial = open_reference(self._directory.keys.keys, call.parameters.text("EncodedMessage"))
+        except (BadSeal, KeyUnavailable):
+            raise InvalidAuthorizationMessageException("This is not the reference of a denial here.") from None
+        if denial.owner_id != account_id(call.identity.owner):
+            call.require("*", action="admin:GetDenial")
+        return {"DecodedMessage": msgspec.json.encode(denial).decode()}
+
+    async def session_token(self, call: Call) -> Result:
+        """GetSessionToken, which needs no permission."""
+        return await self._issue(call, call.account, await self._of_long_term_key(call), _token_duration_s(call))
+
+    async def federation_token(self, call: Call) -> Result:
+        """GetFederationToken: what both the caller and the given policies may do; without any, nothing."""
+        name = call.parameters.text("Name")
+        arn = sts_arn(call.account.name, f"federated-user/{name}")
+        for action in (call.action, "sts:TagSession") if call.tags() else (call.action,):
+            call.require(arn, requested_tags(call), action)
+        session = replace(
+            await self._of_long_term_key(call),
+            name=name,
+            limits=_limits(call, call.account) or (SessionPolicies(),),
+            tags=call.tags(),
+            context={"aws:principaltype": "FederatedUser"},
+        )
+        user = {"Arn": arn, "FederatedUserId": named_session(call.account.name, session)[1]}
+        return {**await self._issue(call, call.account, session, _token_duration_s(call)), "FederatedUser": user}
+
+    async def assume_role(self, call: Call) -> Result:
+        """AssumeRole. The trust policy binds root keys, too."""
+        parameters, earlier = call.parameters, await self._directory.session_of(call.identity)
+        account = await self._account_of_role(call)
+        source = parameters.text("SourceIdentity", str(earlier.context.get(_SOURCE_IDENTITY, "")))
+        if source != earlier.context.get(_SOURCE_IDENTITY, source):
+            raise ValidationError("The source identity of a session cannot be changed.")
+        tags, transitive = _session_tags(call, earlier)
+        known = {
+            **requested_tags(call),
+            "sts:externalid": parameters.text("ExternalId", "") or (),
+            "sts:sourceidentity": source or (),
+            "sts:transitivetagkeys": transitive,
+        }
+        also = [action for action, used in (("sts:TagSession", tags), ("sts:SetSourceIdentity", source)) if used]
+        role = _trusting(call, account, dataclasses.replace(call.identity.principal, is_root=False), known, also)
+        session = replace(
+            earlier, tags=tags, transitive=transitive, context={_SOURCE_IDENTITY: source} if source else {}
+        )
+        return {**await self._assume(call, account, role, session), "SourceIdentity": source or None}
+
+    async def assume_role_with_web_identity(self, call: Call) -> Result:
+        """AssumeRoleWithWebIdentity, which needs no key."""
+        account = await self._account_of_role(call)
+        web = await self._issuers.verify(call.parameters.text("WebIdentityToken"), account)
+        arn = account.arn(web.provider)
+        caller = Principal("", f"{web.provider.name}:{web.subject}", frozenset({f"Federated {arn}"}), web.claims)
+        role = _trusting(call, account, caller, {}, [])
+        kept = {key: value for key, value in web.claims.items() if key.endswith(CLAIMS_KEPT)}
+        provider = Reference(account.name, web.provider.name, web.provider.unique_id)
+        session = Session(provider=provider, context={**kept, "aws:federatedprovider": arn})
+        assumed = await self._assume(call, account, role, session)
+        return {**assumed, "SubjectFromWebIdentityToken": web.subject, "Provider": arn, "Audience": web.audience}
+
+    @cached_property
+    def _issuers(self) -> "Issuers":
+        from impl.api.iam.web_identity import Issuers
+
+        return Issuers(self._allowed_issuers, self._directory.clock)
+
+    async def _of_long_term_key(self, call: Call) -> Session:
+        if call.identity.token:
+            raise AccessDenied(f"Cannot call {call.action} with session credentials")
+        return await self._directory.session_of(call.identity)
+
+    async def _account_of_role(self, call: Call) -> Account:
+        arn = call.parameters.text("RoleArn")
+        if (match := _ROLE_ARN.fullmatch(arn)) is None:
+            raise ValidationError(f"{arn} is invalid; use arn:aws:iam::ACCOUNT:role/NAME")
+        return await self._directory.account(match[1]) or Account("")
+
+    async def _assume(self, call: Call, account: Account, role: Role, earlier: Session) -> Result:
+        longest_s = HOUR_S if earlier.roles else role.session_s_max
+        duration_s = call.parameters.number("DurationSeconds", HOUR_S, SESSION_S_MIN, longest_s)
+        session = replace(
+            earlier,
+            roles=(*earlier.roles, Reference(account.name, role.name, role.unique_id)),
+            name=call.parameters.text("RoleSessionName"),
+            limits=(*earlier.limits, *_limits(call, account)),
+        )
+        check_quota("RolesPerSession", session.roles, CHAIN_MAX)
+        arn, unique_id = named_session(account.name, session)
+        user = {"Arn": arn, "AssumedRoleId": unique_id}
+        return {**await self._issue(call, account, session, duration_s), "AssumedRoleUser": user}
+
+    async def _issue(self, call: Call, account: Account, session: Session, duration_s: int) -> Result:
+        session = replace(session, issued_by=call.action, issued_s=call.now_s)
+        issued = await self._directory.issue(account.name, session, duration_s)
+        keys = {"AccessKeyId": issued.access_key_id, "SecretAccessKey": issued.secret, "SessionToken": issued.token}
+        return {"Credentials": {**keys, "Expiration": date(issued.expires_s)}}
+
+
+def _trusting(call: Call, account: Account, caller: Principal, more: Context, also: list[str]) -> Role:
+    """The requested role, if the caller may assume it. A role that does not exist trusts nobody."""
+    arn = call.parameters.text("RoleArn")
+    role = account.at(Role, arn)
+    trust = None if role is None else or_deny_all(parse_trust, role.trust, "the role's trust policy")
+    known = {
+        **context_of(caller, account.name, call.properties),
+        **keys_of_entity(role),
+        **more,
+        "sts:rolesessionname": call.parameters.text("RoleSessionName"),
+        "sts:durationseconds": call.parameters.text("DurationSeconds", str(HOUR_S)),
+    }
+    protection = Protection(caller.account == account.name, trust, must_allow=True)
+    for action in (call.action, *also):
+        if not (verdict := evaluate(caller, request_of(caller, action, arn, known), protection)):
+            raise not_authorized(caller, account.name, verdict)
+    assert role is not None
+    return role
+
+
+def _limits(call: Call, account: Account) -> tuple[SessionPolicies, ...]:
+    document, arns = limiting_policy(call), call.parameters.texts("PolicyArns", ".arn")
+    check_quota("PoliciesPerSession", arns, ATTACHED_MAX)
+    for arn in arns:
+        if account.at(ManagedPolicy, arn) is None:
+            raise MalformedPolicyDocument(f"The session policy {arn} does not exist in the session's account.")
+    return (SessionPolicies(document, arns),) if document or arns else ()
+
+
+def _session_tags(call: Call, earlier: Session) -> tuple[dict[str, str], tuple[str, ...]]:
+    """The tags of a role's session, and the keys of those that pass on to the next role."""
+    added, passing = call.tags(), call.parameters.texts("TransitiveTagKeys")
+    if not set(passing) <= added.keys():
+        raise InvalidInput("The specified transitive tag key must be included in the requested tags.")
+    if {key.lower() for key in added} & {key.lower() for key in earlier.transitive}:
+        raise InvalidInput("A transitive tag of the calling session cannot be set again.")
+    return {key: earlier.tags[key] for key in earlier.transitive} | added, (*earlier.transitive, *passing)
+
+
+def _token_duration_s(call: Call) -> int:
+    """As in AWS, the account itself gets an hour at most."""
+    duration_s = call.parameters.number("DurationSeconds", 12 * HOUR_S, SESSION_S_MIN, 36 * HOUR_S)
+    return min(duration_s, HOUR_S) if call.identity.principal.policies is None else duration_s
+
+
+ACTIONS: Final = {
+    "AssumeRole": Sts.assume_role,
+    "AssumeRoleWithWebIdentity": Sts.assume_role_with_web_identity,
+    "DecodeAuthorizationMessage": Sts.decode,
+    "GetAccessKeyInfo": Sts.key_account,
+    "GetCallerIdentity": Sts.caller_identity,
+    "GetFederationToken": Sts.federation_token,
+    "GetSessionToken": Sts.session_token,
+}

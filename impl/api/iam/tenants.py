@@ -1,0 +1,88 @@
+"""Tenants: accounts that operators create at run time. These actions are our own, and need `admin:` rights."""
+
+from collections.abc import AsyncIterator
+from typing import Final
+
+from msgspec.structs import replace
+
+from impl.access import bucket as buckets
+from impl.access.arns import account_id, canonical_user_id
+from impl.access.iam import store
+from impl.access.iam.directory import Directory
+from impl.access.iam.errors import DeleteConflict, EntityAlreadyExists
+from impl.access.iam.records import Entity, Tenant
+from impl.api.iam import keys
+from impl.api.iam.call import PAGE_MAX, Call
+from impl.api.iam.wire import Result, date
+from impl.api.node_face import Node
+from impl.model import Head
+
+
+class Tenants:
+    """The actions on tenants. Except in `list_all`, the account of a call is the tenant's."""
+
+    def __init__(self, node: Node, directory: Directory) -> None:
+        self._node = node
+        self._directory = directory
+
+    async def create(self, call: Call) -> Result:
+        """CreateTenant, with its first key."""
+        name, file = call.account.name, self._directory.ring.keys
+        ids_in_file = {account_id(identity.name) for identity in file.identities()}
+        if call.account.find(Tenant, name) or file.find(name) or account_id(name) in ids_in_file:
+            raise EntityAlreadyExists(f"There is an account or a key named {name} already.")
+        tenant = Tenant(name=name, created_s=call.now_s)
+        call.put(tenant)
+        return {"Tenant": _shape(tenant), **keys.add(call, None)}
+
+    async def update(self, call: Call) -> Result:
+        """UpdateTenant: while it is Inactive, none of its keys and sessions is valid."""
+        tenant = call.account.get(Tenant, call.account.name)
+        tenant = replace(tenant, is_suspended=call.parameters.text("Status") == "Inactive")
+        call.put(tenant)
+        return {"Tenant": _shape(tenant)}
+
+    async def delete(self, call: Call) -> Result:
+        """DeleteTenant, with its own keys. Raises DeleteConflict while it has anything else."""
+        tenant = call.account.get(Tenant, call.account.name)
+        if left := call.account.every(Entity):
+            raise DeleteConflict(f"The tenant still has the {left[0].kind} {left[0].name}; delete that first.")
+        async for name, head in self._below(buckets.START):
+            if buckets.of_head(name, head).owner == tenant.name:
+                raise DeleteConflict(f"The tenant still owns the bucket {name}; delete that, or give it away.")
+        for record in call.account.records.values():
+            call.delete(record)
+        return {}
+
+    async def list_all(self, call: Call) -> Result:
+        """ListTenants."""
+        revisions = [await self._directory.accounts.read(id_) async for id_, _ in self._below(store.START)]
+        found = (revision.account.find(Tenant, revision.account.name) for revision in revisions if revision)
+        return call.page("Tenants", ((tenant.name, tenant) for tenant in found if tenant), _shape)
+
+    async def _below(self, start: str) -> AsyncIterator[tuple[str, Head]]:
+        after = None
+        while True:
+            page = await self._node.list(start, PAGE_MAX, after, False)
+            for path, head in page.items:
+                yield path.removeprefix(start), head
+            if (after := page.next_after) is None:
+                return
+
+
+def _shape(tenant: Tenant) -> Result:
+    return {
+        "TenantName": tenant.name,
+        "AccountId": account_id(tenant.name),
+        "CanonicalUserId": canonical_user_id(tenant.name),
+        "Status": "Inactive" if tenant.is_suspended else "Active",
+        "CreateDate": date(tenant.created_s),
+    }
+
+
+ACTIONS: Final = {
+    "CreateTenant": Tenants.create,
+    "UpdateTenant": Tenants.update,
+    "DeleteTenant": Tenants.delete,
+    "ListTenants": Tenants.list_all,
+}

@@ -1,0 +1,120 @@
+"""Verifies the ID tokens of OpenID Connect (OpenID Connect Core 1.0, section 3.1.3.7), with PyJWT.
+
+Imported on first use, so that a node starts without loading the libraries.
+"""
+
+import asyncio
+from collections import defaultdict
+from typing import Any, Final
+
+import jwt
+import msgspec
+import urllib3
+
+from impl.access.iam.account import Account
+from impl.access.iam.errors import ExpiredTokenException, IDPCommunicationError, InvalidIdentityToken
+from impl.access.iam.records import Provider
+from impl.access.policy_conditions import Context
+from impl.access.settings import is_secure
+from impl.api.iam.call import provider_name
+from impl.doors import Clock
+
+ALGORITHMS: Final = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA")
+"""Only asymmetric ones: with HMAC, the issuer's public key would do as the secret."""
+KEYS_KEPT_S: Final = 300.0
+FETCH_EVERY_S_MIN: Final = 5.0
+"""Anybody can send a token with an unknown key id, and must not be able to flood the issuer that way."""
+FETCH_S_MAX: Final = 5.0
+DOCUMENT_BYTES_MAX: Final = 256 * 1024
+SKEW_S: Final = 60
+
+
+class WebIdentity(msgspec.Struct, frozen=True):
+    """A verified token. `claims` are condition keys such as `issuer.example:sub`."""
+
+    provider: Provider
+    subject: str
+    audience: str
+    claims: Context
+
+
+class _Published:
+    """The signing keys of one issuer by id, as last fetched."""
+
+    def __init__(self) -> None:
+        self.keys: dict[str | None, jwt.PyJWK] = {}
+        self.fetched_s = self.tried_s = float("-inf")
+        self.fetching = asyncio.Lock()
+
+
+class Issuers:
+    """The issuers at the `allowed` URLs."""
+
+    def __init__(self, allowed: tuple[str, ...], clock: Clock) -> None:
+        self._allowed = allowed
+        self._clock = clock
+        self._published: defaultdict[str, _Published] = defaultdict(_Published)
+
+    async def verify(self, token: str, account: Account) -> WebIdentity:
+        """Verify a token for an account. Raises InvalidIdentityToken, ExpiredTokenException, IDPCommunicationError."""
+        try:
+            url = str(jwt.decode(token, options={"verify_signature": False}).get("iss"))
+            provider = account.find(Provider, provider_name(url))
+            if provider is None or provider.url != url or url not in self._allowed:
+                raise InvalidIdentityToken(f"No OpenIDConnect provider found in your account for {url[:255]}")
+            key = await self._key(url, jwt.get_unverified_header(token).get("kid"))
+            claims = jwt.decode(
+                token, key, ALGORITHMS, {"require": ["exp", "sub", "aud"]}, audience=provider.client_ids, leeway=SKEW_S
+            )
+        except jwt.ExpiredSignatureError:
+            raise ExpiredTokenException("Token expired") from None
+        except (jwt.PyJWTError, RecursionError) as error:
+            raise InvalidIdentityToken(f"The web identity token is not valid: {error}") from None
+        audiences = [claims["aud"]] if isinstance(claims["aud"], str) else claims["aud"]
+        audience = next(each for each in audiences if each in provider.client_ids)
+        return WebIdentity(provider, claims["sub"], audience, _as_keys(provider, claims | {"aud": audience}))
+
+    async def _key(self, url: str, key_id: str | None) -> jwt.PyJWK:
+        published = self._published[url]
+        async with published.fetching:
+            now_s = self._clock.monotonic_s()
+            is_wanted = key_id not in published.keys or now_s - published.fetched_s > KEYS_KEPT_S
+            if is_wanted and now_s - published.tried_s > FETCH_EVERY_S_MIN:
+                try:
+                    published.keys, published.fetched_s = await asyncio.to_thread(_fetch_keys, url), now_s
+                finally:
+                    published.tried_s = self._clock.monotonic_s()
+        if now_s - published.fetched_s > KEYS_KEPT_S:
+            raise IDPCommunicationError(f"The keys of {url} could not be fetched a moment ago; try again.")
+        if key_id not in published.keys:
+            raise InvalidIdentityToken(f"{url} does not publish the key that signed the token.")
+        return published.keys[key_id]
+
+
+def _fetch_keys(url: str) -> dict[str | None, jwt.PyJWK]:
+    try:
+        discovery = _fetch(f"{url.rstrip('/')}/.well-known/openid-configuration")
+        if discovery.get("issuer") != url or not is_secure(str(discovery.get("jwks_uri"))):
+            raise IDPCommunicationError(f"The configuration of {url} names another issuer, or no https:// jwks_uri.")
+        return {key.key_id: key for key in jwt.PyJWKSet.from_dict(_fetch(discovery["jwks_uri"])).keys}
+    except (urllib3.exceptions.HTTPError, msgspec.DecodeError, jwt.PyJWTError) as error:
+        raise IDPCommunicationError(f"The keys of {url} could not be fetched: {error}") from None
+
+
+def _fetch(url: str) -> dict[str, Any]:
+    with urllib3.request("GET", url, timeout=FETCH_S_MAX, retries=False, preload_content=False) as response:
+        if response.status != 200:
+            raise IDPCommunicationError(f"{url} answered with status {response.status}.")
+        return msgspec.json.decode(response.read(DOCUMENT_BYTES_MAX), type=dict[str, Any])
+
+
+def _as_keys(provider: Provider, claims: dict[str, Any]) -> Context:
+    """Keys have no case. So claims in lower case come last, and `SUB` cannot replace `sub`."""
+    return {
+        f"{provider.name}:{name}".lower(): tuple(map(_text, value)) if isinstance(value, list) else _text(value)
+        for name, value in sorted(claims.items())
+    }
+
+
+def _text(value: object) -> str:
+    return value if isinstance(value, str) else msgspec.json.encode(value).decode()

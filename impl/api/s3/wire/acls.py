@@ -1,0 +1,124 @@
+"""The ACL that a request asks for, by a canned name, grant headers or a document; and whether its bucket allows it."""
+
+import re
+from collections.abc import Iterable, Mapping
+from typing import Final, get_args
+
+import msgspec
+
+from impl.access.acl import CANNED, FULL_CONTROL, GROUPS, OWNER, PERMISSIONS, PRIVATE, Acl, Grant, Ownership
+from impl.access.arns import canonical_user_id
+from impl.access.bucket import Bucket
+from impl.api.s3.wire import xml_requests
+from impl.api.s3.wire.errors import (
+    AccessControlListNotSupported,
+    AccessDenied,
+    InvalidArgument,
+    InvalidBucketAclWithObjectOwnership,
+    InvalidRequest,
+    MalformedACLError,
+    MissingSecurityHeader,
+    UnexpectedContent,
+    UnresolvableGrantByEmailAddress,
+)
+
+GRANTS_MAX: Final = 100
+OWNERSHIP: Final = "x-amz-object-ownership"
+_CANNED: Final = "x-amz-acl"
+_GRANTS: Final = {f"x-amz-grant-{permission.lower().replace('_', '-')}": permission for permission in PERMISSIONS}
+HEADERS: Final = (_CANNED, *_GRANTS)
+_HANDED_OVER: Final = "bucket-owner-full-control"
+_TO_BUCKET_OWNER: Final = {_HANDED_OVER: FULL_CONTROL, "bucket-owner-read": "READ"}
+_GRANTEE: Final = re.compile(r'\s*(?:id|uri|emailaddress)\s*=\s*"?([^"\s]+)"?\s*', re.IGNORECASE)
+_CANONICAL_ID: Final = re.compile("[0-9a-f]{64}")
+
+
+def of_new_bucket(headers: Mapping[str, str], bucket: Bucket) -> Bucket:
+    """A bucket with the ACL and the ownership controls that CreateBucket asks for."""
+    ownership = headers.get(OWNERSHIP, "")
+    if ownership not in get_args(Ownership):
+        raise InvalidArgument(f"Invalid {OWNERSHIP} header: {ownership[:80]}", ArgumentName=OWNERSHIP)
+    return with_ownership(msgspec.structs.replace(bucket, acl=_in_headers(headers, bucket, "")), ownership)
+
+
+def with_ownership(bucket: Bucket, ownership: str) -> Bucket:
+    """A bucket with other ownership controls. Raises InvalidBucketAclWithObjectOwnership."""
+    bucket = msgspec.structs.replace(bucket, documents=msgspec.structs.replace(bucket.documents, ownership=ownership))
+    if not bucket.has_acls and any(grant.grantee != OWNER for grant in bucket.acl.grants):
+        raise InvalidBucketAclWithObjectOwnership()
+    return bucket
+
+
+def of_new_object(headers: Mapping[str, str], bucket: Bucket, account: str) -> Acl:
+    """The ACL of an object that an account writes. Raises the errors of `requested`."""
+    ownership, is_handed_over = bucket.documents.ownership, headers.get(_CANNED) == _HANDED_OVER
+    keeps_it = ownership == "ObjectWriter" or (ownership == "BucketOwnerPreferred" and not is_handed_over)
+    acl = _in_headers(headers, bucket, account if keeps_it and account != bucket.owner else "")
+    return acl if acl == PRIVATE else _allowed(acl, bucket)
+
+
+def requested(headers: Mapping[str, str], document: bytes, bucket: Bucket, writer: str = "") -> Acl:
+    """The ACL of a PutBucketAcl, or of a PutObjectAcl for an object that `writer` owns ("": the bucket's owner).
+
+    Raises AccessControlListNotSupported if the bucket has no ACLs, AccessDenied if it blocks this one, and errors with
+    status 400 for a malformed one.
+    """
+    if any(header in headers for header in HEADERS):
+        if document:
+            raise UnexpectedContent()
+        return _allowed(_in_headers(headers, bucket, writer), bucket)
+    if not document:
+        raise MissingSecurityHeader(MissingHeaderName=_CANNED)
+    owner_id, grants = xml_requests.access_control_policy(document)
+    if owner_id not in (None, canonical_user_id(writer or bucket.owner)):
+        raise AccessDenied("Access Denied: an ACL cannot change the owner")
+    return _allowed(_of_grants(grants, bucket, writer), bucket)
+
+
+def _allowed(acl: Acl, bucket: Bucket) -> Acl:
+    if not bucket.has_acls:
+        raise AccessControlListNotSupported()
+    if acl.is_public and bucket.blocked.block_public_acls:
+        raise AccessDenied("Access Denied: public ACLs are blocked by the bucket's BlockPublicAcls setting")
+    return acl
+
+
+def _in_headers(headers: Mapping[str, str], bucket: Bucket, writer: str) -> Acl:
+    grants = [
+        Grant(_grantee(text, header), permission)
+        for header, permission in _GRANTS.items()
+        if header in headers
+        for text in headers[header].split(",")
+    ]
+    if grants and _CANNED in headers:
+        raise InvalidRequest("Specifying both Canned ACLs and Header Grants is not allowed")
+    if grants:
+        return _of_grants(grants, bucket, writer)
+    name = headers.get(_CANNED, "private")
+    if name in _TO_BUCKET_OWNER:
+        grant = Grant(canonical_user_id(bucket.owner), _TO_BUCKET_OWNER[name])
+        return Acl((*PRIVATE.grants, grant), writer) if writer else PRIVATE
+    if name not in CANNED:
+        known = ", ".join((*CANNED, *_TO_BUCKET_OWNER))
+        raise InvalidArgument(f"{_CANNED} must be one of {known}", ArgumentName=_CANNED, ArgumentValue=name[:200])
+    return Acl(CANNED[name].grants, writer)
+
+
+def _grantee(text: str, header: str) -> str:
+    if (match := _GRANTEE.fullmatch(text)) is None:
+        raise InvalidArgument('Name each grantee as id="..." or uri="..."', ArgumentName=header)
+    return match[1]
+
+
+def _of_grants(given: Iterable[Grant], bucket: Bucket, writer: str) -> Acl:
+    grants, owner_id = tuple(dict.fromkeys(given)), canonical_user_id(writer or bucket.owner)
+    if len(grants) > GRANTS_MAX or any(grant.permission not in PERMISSIONS for grant in grants):
+        raise MalformedACLError(f"An ACL has up to {GRANTS_MAX} grants, each of one of {', '.join(PERMISSIONS)}")
+    for grant in grants:
+        if "@" in grant.grantee:
+            raise UnresolvableGrantByEmailAddress()
+        if grant.grantee not in GROUPS and not _CANONICAL_ID.fullmatch(grant.grantee):
+            raise InvalidArgument(
+                "A grantee is a canonical user id or a group's URI", ArgumentValue=grant.grantee[:200]
+            )
+    return Acl(tuple(Grant(OWNER, one.permission) if one.grantee == owner_id else one for one in grants), writer)
