@@ -8,6 +8,13 @@ from typing import Final
 
 COMMANDS: Final = {
     "encryption": "impl.cli.encryption:app",
+    "users": "impl.cli.iam.users:app",
+    "keys": "impl.cli.iam.keys:app",
+    "groups": "impl.cli.iam.groups:app",
+    "policies": "impl.cli.iam.policies:app",
+    "roles": "impl.cli.iam.roles:app",
+    "tenants": "impl.cli.iam.tenants:app",
+    "access": "impl.cli.iam.access:app",
     "openapi": "impl.cli.openapi:app",
 }
 """Each command or group of commands, and its `typer.Typer`, as module and attribute."""

@@ -1,13 +1,14 @@
 """A command's connection to a cluster. Keys, region and certificates are found as the AWS CLI finds them."""
 
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any, Final
 from urllib.parse import quote, urlencode
 
 import botocore.session
 import msgspec
 import urllib3
-from botocore.auth import S3SigV4Auth
+from botocore.auth import S3SigV4Auth, SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.config import Config
 from rich.console import RenderableType
@@ -62,17 +63,25 @@ class Session:
         url = self.endpoint + quote(path) + (f"?{urlencode(query, quote_via=quote)}" if query else "")
         request = AWSRequest(method, url, data=body)
         S3SigV4Auth(self._credentials.get_frozen_credentials(), "s3", self._region).add_auth(request)
+        return self._exchange(method, url, dict(request.headers), body)
+
+    def send_form(self, service: str, form: bytes) -> bytes:
+        """Like `send`, for a call to `iam` or `sts`; the answer is JSON."""
+        headers = {"Content-Type": "application/x-www-form-urlencoded", "Accept": "application/json"}
+        request = AWSRequest("POST", f"{self.endpoint}/", headers, form)
+        SigV4Auth(self._credentials.get_frozen_credentials(), service, self._region).add_auth(request)
+        return self._exchange("POST", request.url, dict(request.headers), form)
+
+    def _exchange(self, method: str, url: str, headers: Mapping[str, str], body: bytes) -> bytes:
         try:
-            reply = self._http.request(method, url, body=body or None, headers=dict(request.headers), redirect=False)
+            reply = self._http.request(method, url, body=body or None, headers=headers, redirect=False)
         except urllib3.exceptions.HTTPError as error:
             raise Unavailable(f"{self.endpoint} does not answer: {brief(error)}; check --endpoint") from None
         if reply.status < 300:
             return reply.data
-        try:
-            refusal = msgspec.json.decode(reply.data, type=ErrorBody).error
-            text = f"{refusal.code}: {refusal.message}"
-        except msgspec.DecodeError:
-            text = f"{self.endpoint} answers with HTTP status {reply.status}; is it an Amberio node?"
+        text = (
+            _refusal(reply.data) or f"{self.endpoint} answers with HTTP status {reply.status}; is it an Amberio node?"
+        )
         raise Unavailable(text) if reply.status in (502, 503, 504) else CommandError(text)
 
     def client(self, service: str) -> Any:
@@ -86,3 +95,13 @@ class Session:
             print_json(result)
         else:
             print_for_people(*for_people)
+
+
+def _refusal(body: bytes) -> str | None:
+    """The code and the message in an error of the admin API or of IAM."""
+    with suppress(msgspec.DecodeError):
+        refusal = msgspec.json.decode(body, type=ErrorBody).error
+        return f"{refusal.code}: {refusal.message}"
+    with suppress(msgspec.DecodeError, LookupError, TypeError):
+        return "{Code}: {Message}".format(**msgspec.json.decode(body)["Error"])
+    return None
