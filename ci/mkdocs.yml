@@ -42,6 +42,10 @@ nav:
       - Use an archive: archive.md
       - Back up and restore: backup.md
       - Lock objects: object-lock.md
+      - Expire and transition: lifecycle.md
+      - Send notifications: notifications.md
+      - Replicate a bucket: replication.md
+      - Log requests: access-logs.md
       - Serve Iceberg tables: iceberg.md
       - Serve block volumes: volumes.md
       - Test any S3 store: certificate.md

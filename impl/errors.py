@@ -298,6 +298,10 @@ class PeerError(AmberioError):
     remedy = "Check that the node runs, and can be reached ([nodes](nodes.md))."
 
 
+class TargetUnavailable(AmberioError):
+    """A target of notifications or replication did not take a delivery, which is tried again. No client sees this."""
+
+
 class ArchiveError(AmberioError):
     """Base of what an archive (`impl/archive/face.py`) raises.
 

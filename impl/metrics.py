@@ -233,6 +233,24 @@ SCRUB_ROW_PASSES: Final = Counter("amberio_scrub_row_passes", "Finished scrubs o
 SCRUB_ROWS: Final = Counter("amberio_scrub_rows", "Rows scrubbed: read and compared with their checksum.")
 SCRUB_ROTTEN_ROWS: Final = Counter("amberio_scrub_rotten_rows", "Corrupt rows found by scrubs.")
 
+# -- the rules of buckets
+
+LIFECYCLE_STEPS: Final = Counter("amberio_lifecycle_steps", "What lifecycle rules have done.", ("action",))
+LIFECYCLE_ERRORS: Final = Counter("amberio_lifecycle_errors", "Keys and buckets that were put off to the next pass.")
+DELIVERIES: Final = Counter(
+    "amberio_deliveries",
+    "Notifications and replicated changes: `delivered`, `retried`, `refused` for good, or `dropped` with their rule.",
+    ("target", "outcome"),
+)
+UNDELIVERED: Final = Gauge("amberio_undelivered", "Changes that a target is owed by the whole cluster.", ("target",))
+UNDELIVERED_OLDEST_SECONDS: Final = Gauge(
+    "amberio_undelivered_oldest_seconds", "The age of the oldest change that a target is owed.", ("target",)
+)
+REPLICATED_BYTES: Final = Counter("amberio_replicated_bytes", "Bytes of bodies copied to other stores.", ("target",))
+ACCESS_LOG_RECORDS: Final = Counter(
+    "amberio_access_log_records", "Records of access logs, `written` or `dropped`.", ("outcome",)
+)
+
 # -- the archive
 
 ARCHIVE_UP: Final = Gauge("amberio_archive_up", "1 if the archive answers, else 0.")

@@ -141,15 +141,6 @@ def test_versioning_that_is_set_through_one_node_is_set_on_all(nodes: S3Nodes, s
 
 # -- unsupported configurations
 
-UNSET = {
-    "lifecycle": "NoSuchLifecycleConfiguration",
-    "ownershipControls": "OwnershipControlsNotFoundError",
-    "publicAccessBlock": "NoSuchPublicAccessBlockConfiguration",
-    "replication": "ReplicationConfigurationNotFoundError",
-}
-EMPTY = ("logging", "notification")
-NOT_OFFERED = (*UNSET, *EMPTY, "metadataTable")
-
 
 def test_configurations_that_are_not_offered_say_so_and_never_fail(nodes: S3Nodes, bucket: str) -> None:
     def ask(method: str, name: str) -> tuple[int, str]:
@@ -158,8 +149,5 @@ def test_configurations_that_are_not_offered_say_so_and_never_fail(nodes: S3Node
         reply = nodes.ask("n1", method, "/" + request.url.split("/", 3)[3], b"<x/>" if method == "PUT" else None)
         return reply.status, str(ET.fromstring(reply.body).findtext("Code"))
 
-    for name in NOT_OFFERED:
-        for method in ("PUT", "DELETE"):
-            assert ask(method, name) == (501, "NotImplemented"), (method, name)
-        expected = (404, UNSET[name]) if name in UNSET else (501, "NotImplemented")
-        assert ask("GET", name) == ((200, "None") if name in EMPTY else expected), name
+    for method in ("GET", "PUT", "DELETE"):
+        assert ask(method, "metadataTable") == (501, "NotImplemented"), method

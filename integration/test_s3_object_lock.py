@@ -124,6 +124,20 @@ def test_locking_reading_a_lock_and_bypassing_it_each_need_their_right(nodes: S3
         assert outcome(other.delete_object, **version, BypassGovernanceRetention=True) == expected
 
 
+def test_a_policy_limits_the_retention_in_headers_and_in_bodies(s3: Any, bucket: str) -> None:
+    deny = {"Effect": "Deny", "Principal": "*", "Action": "s3:PutObjectRetention", "Resource": "/*"}
+    too_long = {"Condition": {"NumericGreaterThan": {"s3:object-lock-remaining-retention-days": "10"}}}
+    too_hard = {"Condition": {"StringEquals": {"s3:object-lock-mode": "COMPLIANCE"}}}
+    s3.put_bucket_policy(Bucket=bucket, Policy=policy_of(bucket, [{**deny, **too_long}, {**deny, **too_hard}]))
+    for mode, days, expected in (
+        ("GOVERNANCE", 10, "ok"),
+        ("GOVERNANCE", 11, "AccessDenied"),
+        ("COMPLIANCE", 1, "AccessDenied"),
+    ):
+        assert outcome(s3.put_object, Bucket=bucket, Key="k", **locked(mode, days)) == expected
+        assert outcome(s3.put_object_retention, **put(s3, bucket), Retention=retention(mode, days)) == expected
+
+
 def test_object_lock_needs_versioning_and_keeps_it(s3: Any) -> None:
     s3.create_bucket(Bucket="plain")
     version, wanted = {"Bucket": "plain", "Key": "k", "VersionId": "null"}, by_default(Mode="COMPLIANCE", Years=1)

@@ -11,14 +11,18 @@ import msgspec
 from impl.access.acl import PRIVATE, Acl, Ownership, PublicAccessBlockConfiguration, decode_acl, encode_acl
 from impl.access.errors import InvalidRequest
 from impl.model import BUCKETS_START, INLINE_BODY_BYTES_MAX, Attributes, Head
+from impl.rules.access_logs import LoggingEnabled
+from impl.rules.lifecycle import LifecycleConfiguration
+from impl.rules.notification import NotificationConfiguration
 from impl.rules.object_lock import ObjectLockConfiguration
+from impl.rules.replication import ReplicationConfiguration
 from impl.rules.website import WebsiteConfiguration
 
 START: Final = BUCKETS_START
 """The prefix of the paths of buckets' registers."""
 NAME_CHARS_MAX: Final = 63
 DOCUMENTS_BYTES_MAX: Final = INLINE_BODY_BYTES_MAX
-"""The limit for policy, CORS rules and tags together, as JSON: what fits in a head."""
+"""The limit for all documents together, as JSON: what fits in a head."""
 Versioning = Literal["", "Enabled", "Suspended"]
 _VERSIONINGS: Final[dict[str, Versioning]] = {"": "", "Enabled": "Enabled", "Suspended": "Suspended"}
 _CREATED: Final = "created-ms"
@@ -65,6 +69,10 @@ class Documents(msgspec.Struct, frozen=True, omit_defaults=True):
     object_lock: ObjectLockConfiguration | None = None
     public_access_block: PublicAccessBlockConfiguration | None = None
     ownership: Ownership = ""
+    lifecycle: LifecycleConfiguration | None = None
+    notification: NotificationConfiguration | None = None
+    replication: ReplicationConfiguration | None = None
+    logging: LoggingEnabled | None = None
     cors: tuple[CorsRule, ...] = ()
     tags: tuple[Tag, ...] = ()
 
@@ -158,7 +166,7 @@ def body(bucket: Bucket) -> bytes:
     encoded = msgspec.json.encode(bucket.documents)
     if len(encoded) > DOCUMENTS_BYTES_MAX:
         raise InvalidRequest(
-            f"The bucket's policy, CORS rules and tags would have {len(encoded)} bytes together; up to "
+            f"The bucket's policy, rules and tags would have {len(encoded)} bytes together; up to "
             f"{DOCUMENTS_BYTES_MAX} are kept."
         )
     return encoded

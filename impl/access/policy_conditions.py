@@ -4,6 +4,7 @@ A negated condition on a key that is never set would always be true. So a policy
 we do not know is refused when it is put.
 """
 
+import math
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from functools import lru_cache
@@ -27,6 +28,7 @@ _FROM_HEADERS: Final = {
     **{f"x-amz-object-lock-{name}": f"s3:object-lock-{name}" for name in ("mode", "retain-until-date", "legal-hold")},
 }
 COPY_SOURCE: Final = "s3:x-amz-copy-source"
+_RETENTION_DAYS: Final = "s3:object-lock-remaining-retention-days"
 EXISTING_TAG: Final = "s3:existingobjecttag/"
 REQUESTED_TAG: Final = "s3:requestobjecttag"
 _FROM_QUERY: Final = {
@@ -40,7 +42,9 @@ VARYING: Final = ("s3:if-match", "s3:versionid", EXISTING_TAG)
 _FROM_CONNECTION: Final = frozenset(
     {"aws:currenttime", "aws:epochtime", "aws:securetransport", "aws:sourceip", "s3:authtype"}
 )
-KEYS: Final = frozenset(_FROM_HEADERS.values()) | frozenset(_FROM_QUERY) | _FROM_CONNECTION | {COPY_SOURCE}
+KEYS: Final = (
+    frozenset(_FROM_HEADERS.values()) | frozenset(_FROM_QUERY) | _FROM_CONNECTION | {COPY_SOURCE, _RETENTION_DAYS}
+)
 """The keys that `context` sets."""
 _OF_CALLER_AND_RESOURCE: Final = """
     aws:federatedprovider aws:multifactorauthpresent aws:principalaccount aws:principalarn aws:principalisawsservice
@@ -90,11 +94,24 @@ def context(properties: RequestProperties) -> Context:
         "aws:sourceip": properties.source_ip,
         "s3:authtype": properties.auth_type,
         COPY_SOURCE: properties.copy_source,
+        _RETENTION_DAYS: _retention_days(properties),
         **{_FROM_HEADERS[name]: value for name, value in properties.headers.items() if name in _FROM_HEADERS},
         **{key: properties.query.get(name) for key, name in _FROM_QUERY.items()},
         **(properties.more or {}),
     }
     return {key: value for key, value in values.items() if value is not None}
+
+
+def _retention_days(properties: RequestProperties) -> str | None:
+    """The length of the requested retention in days, rounded up."""
+    if (text := properties.headers.get("x-amz-object-lock-retain-until-date")) is None:
+        return None
+    try:
+        until = datetime.fromisoformat(text)
+    except ValueError:
+        return None  # the request is refused for that
+    until_s = int(until.replace(tzinfo=until.tzinfo or UTC).timestamp())
+    return str(math.ceil((until_s - properties.at_s) / 86_400))
 
 
 def of_tags(prefix: str, tags: Mapping[str, str]) -> Context:

@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from impl.api import arguments, conditions, retention, write_wishes
+from impl.api import arguments, conditions, write_wishes
 from impl.api.deletes import delete_current, mark
 from impl.api.encryption.envelope import envelope_of
 from impl.api.encryption.service import Encryption, default_of
@@ -17,6 +17,7 @@ from impl.api.http.routes import Route
 from impl.api.node_face import ObjectNode, Written
 from impl.api.rights import BLOBS, on_list, on_object, on_requested_path
 from impl.api.versions import blob_id, no_room, spelled
+from impl.api.writers import Writers
 from impl.errors import (
     AmberioError,
     Conflict,
@@ -113,7 +114,8 @@ class SlotAnswer(msgspec.Struct, frozen=True):
 class NativeApi:
     """The native API of one node. `draining`: the node is about to stop."""
 
-    def __init__(self, node: ObjectNode, encryption: Encryption | None = None) -> None:
+    def __init__(self, node: ObjectNode, encryption: Encryption | None = None, writers: Writers | None = None) -> None:
+        self.writers = writers or Writers(node)
         self.encryption = encryption or Encryption.without_keys(node)
         self._node = node
         self.draining = False
@@ -154,13 +156,13 @@ class NativeApi:
         content_type = arguments.content_type(request.header(b"content-type"))
         write_id = _write_id(request)
         if default_of(request.bucket) is None:
-            written = await self._node.put(
+            written = await self.writers.into(request.bucket, request).put(
                 path, body, condition=condition, write_id=write_id, content_type=content_type
             )
         else:
             source = WholeBody(body) if isinstance(body, bytes) else body
             stored, sealed = await self.encryption.store_in(request.bucket, path, source, INLINE_BODY_BYTES_MAX)
-            written = await self._node.write(
+            written = await self.writers.into(request.bucket, request).write(
                 path, stored, condition=condition, write_id=write_id, content_type=content_type, attributes=sealed
             )
         if written.outcome == "refused" or written.is_id_taken:
@@ -179,13 +181,13 @@ class NativeApi:
         stored, sealed = await self.encryption.store_in(request.bucket, path, body, 0)
         if (fault := no_room(await self._node.head(path), len(stored.parts), _write_id(request))) is not None:
             raise InvalidArgument(fault)
-        written = await self._node.write(
+        written = await self.writers.into(request.bucket, request).write(
             path,
             stored,
             condition=condition,
             write_id=_write_id(request),
             content_type=content_type,
-            attributes=retention.with_default(self._node, request.bucket, sealed),
+            attributes=sealed,
             versioned=True,
         )
         if written.outcome == "refused" or written.is_id_taken:
@@ -217,17 +219,17 @@ class NativeApi:
         query = arguments.query_arguments(request.query) if request.query else {}
         write_wishes.check(request, query)
         version = arguments.version_id(query.get("version"))
-        write_id = _write_id(request)
+        write_id, node = _write_id(request), self.writers.into(request.bucket, request)
         if version is not None:
             if arguments.flag("versioned", query.get("versioned")):
                 raise InvalidArgument("a version is removed, or a marker left over all: give version or versioned")
-            written = await self._node.delete(path, condition=condition, write_id=write_id, version=version)
+            written = await node.delete(path, condition=condition, write_id=write_id, version=version)
         elif (is_versioned := _is_versioned(request, query)) and request.bucket is None:
-            written = await mark(self._node, path, condition=condition, write_id=write_id, versioned=is_versioned)
+            written = await mark(node, path, condition=condition, write_id=write_id, versioned=is_versioned)
         elif request.bucket is None:
-            written = await self._node.delete(path, condition=condition, write_id=write_id)
+            written = await node.delete(path, condition=condition, write_id=write_id)
         else:
-            written = await delete_current(self._node, request.bucket, path, condition=condition, write_id=write_id)
+            written = await delete_current(node, request.bucket, path, condition=condition, write_id=write_id)
         if written.outcome == "refused" or written.is_id_taken:
             return _refused(request, path, condition, written)
         if written.generation == 0:

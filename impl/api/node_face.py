@@ -138,6 +138,14 @@ class ArchiveOperations(Protocol):
     async def index(self, prefix: str, after: str | None, limit: int) -> tuple[Sequence[Indexed], str | None]: ...
 
 
+class ColdTier(Protocol):
+    """The archive, as lifecycle transitions use it."""
+
+    async def archive(self, path: str) -> tuple[int, str]: ...
+
+    def evict_transitioned(self) -> None: ...
+
+
 class Node(Protocol):
     """The coordinator of client requests."""
 
@@ -173,8 +181,11 @@ class Node(Protocol):
     ) -> Listing: ...
 
 
-class ObjectNode(Node, Protocol):
+class ObjectNode(Node, Restorer, Protocol):
     """What the S3 API also needs: to store a body first, then write a head that refers to it, with attributes."""
+
+    @property
+    def cold_tier(self) -> ColdTier | None: ...
 
     def quorum_time(self) -> QuorumTime: ...
 

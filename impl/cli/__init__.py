@@ -15,6 +15,7 @@ COMMANDS: Final = {
     "roles": "impl.cli.iam.roles:app",
     "tenants": "impl.cli.iam.tenants:app",
     "access": "impl.cli.iam.access:app",
+    "lifecycle": "impl.cli.lifecycle:app",
     "openapi": "impl.cli.openapi:app",
 }
 """Each command or group of commands, and its `typer.Typer`, as module and attribute."""

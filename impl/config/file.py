@@ -13,6 +13,7 @@ from impl.access.settings import read_access, read_monitoring, read_native
 from impl.archive.settings import read_archive, read_scan
 from impl.cluster.registry.settings import read_registry
 from impl.config.extras import read_grpc, read_opentelemetry
+from impl.config.rules import read_rules
 from impl.config.secret_values import VARIABLE, written_secrets
 from impl.config.section import Faults, Section
 from impl.config.settings import (
@@ -300,6 +301,7 @@ def _read_s3(section: Section) -> S3Settings:
         anonymous=section.boolean("anonymous", usual.anonymous),
         domains=domains,
         website_domains=website_domains,
+        rules=read_rules(section.section("rules")),
         simple_keys=simple_keys,
         customer_keys_without_tls=section.boolean("customer_keys_without_tls", usual.customer_keys_without_tls),
         signature_v2=section.boolean("signature_v2", usual.signature_v2),

@@ -10,6 +10,7 @@ from impl.access.settings import AccessSettings, MonitoringSettings, NativeSetti
 from impl.api.http.limits import HttpLimits
 from impl.archive.settings import ArchiveSettings, ScanSettings
 from impl.cluster.registry.settings import RegistrySettings
+from impl.config.rules import RuleSettings
 from impl.config.tls import PeerTlsSettings, TlsSettings
 from impl.errors import ConfigError
 from impl.keys.settings import EncryptionSettings
@@ -176,6 +177,7 @@ class S3Settings(msgspec.Struct, frozen=True):
     signature_v2: bool = True
     part_bytes_min: int = PART_BYTES_MIN
     website_domains: tuple[str, ...] = ()
+    rules: RuleSettings = RuleSettings()
     customer_keys_without_tls: bool = False
 
 

@@ -114,6 +114,11 @@ class Node:
         """This node's backlog for the archive; None without an archive."""
         return None if self._tiering is None else self._tiering.lag()
 
+    @property
+    def cold_tier(self) -> Tiering | None:
+        """Where lifecycle rules move bodies to; None unless there is an archive, and eviction."""
+        return self._tiering if self._tiering is not None and self._tiering.evicts else None
+
     def disks(self) -> Mapping[int, DiskStatus]:
         """The status of each disk of this node, by number."""
         return self._status.disks()

@@ -12,7 +12,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from impl.model import NULL_VERSION, Head, Register, SetAside
+from impl.model import NULL_VERSION, STATE_START, Attributes, Head, Register, SetAside, attribute
 from impl.protocol import events
 from impl.protocol.acceptor import Step
 
@@ -35,6 +35,9 @@ NOTHING: Final = Seen(False)
 
 WAITED_MS_MAX: Final = 10**9
 """The longest waiting time that a trace states."""
+
+EVICT_AFTER: Final = STATE_START + "evict-after-ms"
+"""The attribute of a version that a lifecycle rule has transitioned: 0, or the time until which it is restored."""
 
 Way = Literal["put", "delete", "nothing"]
 
@@ -146,3 +149,9 @@ def may_evict(register: Register) -> bool:
     if register.head is None or register.head.version != NULL_VERSION:
         return False
     return 0 < register.generation <= register.archived and register.is_settled
+
+
+def evict_after_ms(attributes: Attributes) -> int | None:
+    """From when on a version is evicted even if there is room; None if it was not transitioned."""
+    text = attribute(attributes, EVICT_AFTER)
+    return int(text) if text else None

@@ -27,6 +27,7 @@ from impl.access.keys_file import LOOKS_EVERY_S, KeysFile
 from impl.access.keys_file import read as read_keys
 from impl.access.settings import anonymous_access
 from impl.api.admin.encryption import EncryptionAdmin
+from impl.api.admin.lifecycle import LifecycleAdmin
 from impl.api.archive import ArchiveApi
 from impl.api.encryption.rotation import Rotation
 from impl.api.encryption.service import Encryption
@@ -47,6 +48,7 @@ from impl.api.native import NativeApi
 from impl.api.nodes_only import NodesOnly
 from impl.api.ownership import OwnershipApi
 from impl.api.s3.api import S3Api
+from impl.api.writers import Writers
 from impl.background import BackgroundTask, every
 from impl.cluster.handshake import TARGET
 from impl.cluster.registry.agreement import Agreed, agree, registry_of
@@ -71,6 +73,7 @@ from impl.protocol.placement import Site
 from impl.server import logging as logs
 from impl.server import peer_listener
 from impl.server.administration import administration
+from impl.server.courier import RealCourier
 from impl.server.extras import Extras
 from impl.server.receiving import receive
 from impl.server.reloading import Reloads
@@ -194,13 +197,22 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
         reloads.register("master keys", _master_keys, rotation.take_over, covers=("encryption.keys",))
         vault = None if settings.encryption.vault is None else Vault(settings.encryption.vault)
         encryption = Encryption(node.node, cluster_keys, RealRandom(), vault)
-        api = NativeApi(node.node, encryption)
+        writers = Writers(node.node, settings.s3.rules)
+        api = NativeApi(node.node, encryption, writers)
         directory = Directory(node.node, keys.ring, cluster_keys, RealClock(), RealRandom())
         verifier = Verifier(keys.ring, settings.s3.region, settings.s3.simple_keys, settings.s3.signature_v2, directory)
         iam = IamApi(node.node, verifier, settings.access.oidc_issuers)
-        s3 = S3Api(node.node, settings.s3, verifier, RealClock(), iam=iam.handle, encryption=encryption)
+        s3 = S3Api(
+            node.node, settings.s3, verifier, RealClock(), iam=iam.handle, encryption=encryption, writers=writers
+        )
+        node.run(s3.jobs(RealCourier()))
         guard = Guard(node.node, verifier, RealClock(), settings.native, settings.monitoring, s3.bucket_guard)
-        apis = ClientApis(api, s3 if settings.s3.enabled else None, guard, administration(EncryptionAdmin(rotation)))
+        apis = ClientApis(
+            api,
+            s3 if settings.s3.enabled else None,
+            guard,
+            administration(EncryptionAdmin(rotation), LifecycleAdmin(s3.buckets)),
+        )
         listener, *for_nodes = await _listen(start, node, apis, reloads, direct, extras=extras, process=process)
         if certificate is not None and me.tls_bind_addr is not None:
             await listener.add_tls(me.tls_bind_addr.host, me.tls_bind_addr.port, certificate.context)
@@ -321,7 +333,7 @@ def all_routes(
     """
     ownership, iceberg = (
         OwnershipApi(node.node, apis.guard.keys, RealClock()),
-        IcebergApi(node.node, apis.native.encryption),
+        IcebergApi(node.node, apis.native.encryption, apis.native.writers),
     )
     for_clients = (*apis.native.routes(), *ownership.routes(), *iceberg.routes(), metrics_route(collectors))
     for_clients += tuple(apis.admin)

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from impl.api.admin.encryption import EncryptionAdmin
 from impl.api.admin.endpoints import Endpoint, endpoint, endpoints_of
+from impl.api.admin.lifecycle import LifecycleAdmin
 from impl.api.admin.openapi import document
 from impl.api.guard import ADMIN
 from impl.api.http.exchange import Operation
@@ -25,6 +26,7 @@ class DescriptionAdmin:
 SECTIONS: Final[tuple[type, ...]] = (
     DescriptionAdmin,
     EncryptionAdmin,
+    LifecycleAdmin,
 )
 """The classes that declare operations. `impl/server/administration.py` makes one object of each."""
 

@@ -20,6 +20,7 @@ from impl.api.iceberg.namespaces import Namespaces
 from impl.api.iceberg.requests import ICEBERG, on_names, on_warehouse
 from impl.api.iceberg.table_operations import TableOperations
 from impl.api.node_face import ObjectNode
+from impl.api.writers import Writers
 from impl.errors import AmberioError, Conflict
 
 CONFIG: Final = "/v1/config"
@@ -42,8 +43,8 @@ class Row(NamedTuple):
 class IcebergApi:
     """The catalog operations of one node."""
 
-    def __init__(self, node: ObjectNode, encryption: Encryption) -> None:
-        namespaces, files = Namespaces(node), Files(node, encryption)
+    def __init__(self, node: ObjectNode, encryption: Encryption, writers: Writers) -> None:
+        namespaces, files = Namespaces(node), Files(node, encryption, writers)
         of_namespaces, commits = NamespaceOperations(namespaces), Commits(namespaces, files)
         of_tables = TableOperations(namespaces, files)
         reads, writes, deletes = on_names("s3:GetObject"), on_names("s3:PutObject"), on_names("s3:DeleteObject")

@@ -15,12 +15,15 @@ from impl.api.iceberg import requests
 from impl.api.iceberg.errors import CatalogError, NotInstalled
 from impl.api.iceberg.namespaces import JSON_TYPE
 from impl.api.node_face import ObjectNode
+from impl.api.outbox.entries import Origin
+from impl.api.writers import Writers
 from impl.errors import NeverWritten
 from impl.model import INLINE_BODY_BYTES_MAX
 from impl.protocol.change import NO_CONDITION, Condition
 
 METADATA_BYTES_MAX: Final = 64 * 1024 * 1024
 PAGE: Final = 1000
+_CATALOG: Final = Origin("iceberg", account="iceberg")
 
 
 def tables() -> ModuleType:
@@ -35,7 +38,8 @@ def tables() -> ModuleType:
 class Files:
     """Reads, writes and deletes the files of tables."""
 
-    def __init__(self, node: ObjectNode, encryption: Encryption) -> None:
+    def __init__(self, node: ObjectNode, encryption: Encryption, writers: Writers) -> None:
+        self._writers = writers
         self._node = node
         self._encryption = encryption
 
@@ -43,9 +47,17 @@ class Files:
         """Write metadata that follows what is at `before`, and return its location."""
         place: str = tables().next_location(metadata, before)
         path, found = requests.object_path(bucket, place), await self._bucket(bucket)
-        stored, sealed = await self._encryption.store_in(found, path, WholeBody(metadata), INLINE_BODY_BYTES_MAX)
-        await self._node.write(
-            path, stored, condition=Condition("absent"), write_id=None, content_type=JSON_TYPE, attributes=sealed
+        versioned = found is not None and found.is_versioned
+        inline_bytes_max = 0 if versioned else INLINE_BODY_BYTES_MAX
+        stored, sealed = await self._encryption.store_in(found, path, WholeBody(metadata), inline_bytes_max)
+        await self._writers.into(found, _CATALOG).write(
+            path,
+            stored,
+            condition=Condition("absent"),
+            write_id=None,
+            content_type=JSON_TYPE,
+            attributes=sealed,
+            versioned=versioned,
         )
         return place
 
@@ -63,6 +75,7 @@ class Files:
         """Delete all files below a location. `bucket` is None for a root key, which need not own any."""
         start = f"{requests.object_path(name, location)}/"
         bucket = bucket or await self._bucket(name)
+        node = self._writers.into(bucket, _CATALOG)
         after: str | None = None
         while True:
             page = await self._node.list(start, PAGE, after, False)
@@ -70,7 +83,7 @@ class Files:
                 if bucket is None:
                     await self._node.delete(path, condition=NO_CONDITION, write_id=None)
                 else:
-                    await delete_current(self._node, bucket, path, condition=NO_CONDITION, write_id=None)
+                    await delete_current(node, bucket, path, condition=NO_CONDITION, write_id=None)
             after = page.next_after
             if after is None:
                 return

@@ -20,7 +20,14 @@ from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.bucket.cross_origin import CrossOrigin
 from impl.api.s3.bucket.properties import charged
 from impl.api.s3.call import Call, query_arguments, xml_answer
-from impl.api.s3.object import locks
+from impl.api.s3.jobs.access_logs import AccessLogs
+from impl.api.s3.jobs.courier import Courier
+from impl.api.s3.jobs.dispatcher import Dispatcher
+from impl.api.s3.jobs.lifecycle import Lifecycle
+from impl.api.s3.jobs.log_records import Served
+from impl.api.s3.jobs.replicator import Replicator
+from impl.api.s3.jobs.running import Jobs
+from impl.api.s3.object import locks, replicas
 from impl.api.s3.object.object_keys import ObjectKeys
 from impl.api.s3.object.objects import PUT_BYTES_MAX
 from impl.api.s3.operations import Handlers, Row
@@ -31,10 +38,12 @@ from impl.api.s3.wire.error_answers import answer, error_xml
 from impl.api.s3.wire.errors import AccessDenied, S3Error
 from impl.api.s3.wire.names import Target, bucket_of_host, check_key, target
 from impl.api.s3.wishes import moved_to_query
+from impl.api.writers import Writers
 from impl.client import is_account
 from impl.config.settings import S3Settings
 from impl.doors import Clock
 from impl.errors import AmberioError
+from impl.rules.replication import STAMP_HEADER
 
 OTHERS: Final = ("/_", "/internal/")
 """The URL prefixes of the other APIs."""
@@ -61,17 +70,20 @@ class S3Api:
         *,
         iam: Handler | None = None,
         encryption: Encryption | None = None,
+        writers: Writers | None = None,
     ) -> None:
         self._node = node
         self._iam = iam
         self._settings = settings
         self._clock = clock
         self._verifier = verifier or Verifier(KeyRing(), settings.region, settings.simple_keys)
-        self._buckets = Buckets(node, clock, settings.region, self._verifier.keys)
+        writers = writers or Writers(node, settings.rules)
+        self._buckets = Buckets(node, clock, settings.region, self._verifier.keys, writers)
         self._websites = Websites(self._buckets, settings.website_domains, self._answer)
         self._cross_origin = CrossOrigin(self._buckets, self._bucket_of)
         self._access = Access(node, self._buckets, clock, settings.anonymous)
         self._keys = ObjectKeys(encryption or Encryption.without_keys(node), settings.customer_keys_without_tls)
+        self._logs = AccessLogs(self._buckets, self._keys.encryption, clock, settings.domains)
         self._handlers = Handlers(node, self._buckets, clock, settings.part_bytes_min, self._keys)
 
     def routes(self) -> tuple[Route, ...]:
@@ -92,12 +104,15 @@ class S3Api:
 
     async def handle(self, request: Request) -> Answer:
         """The answer to any request; never raises."""
+        began_s = self._clock.monotonic_s()
         try:
             answer = await self._answer(request)
         except Exception as error:
             if not isinstance(error, AmberioError):
                 log.exception("S3 request failed", path=request.path, request_id=request.request_id)
             answer = self.refusal(request, error)
+        if request.bucket.documents.logging if request.bucket else answer.status == AccessDenied.status:
+            await self._logs.add(Served(request, answer, int((self._clock.monotonic_s() - began_s) * 1000)))
         if _answers_instead_of_continue(request):
             request.keep_alive = False
         ids = (("x-amz-request-id", request.request_id), ("x-amz-id-2", self._node.node_id))
@@ -108,6 +123,18 @@ class S3Api:
     def bucket_guard(self) -> BucketGuard:
         """Ensures that writes through other APIs, too, land in the bucket that they were authorised for."""
         return self._buckets.guard
+
+    @property
+    def buckets(self) -> Buckets:
+        """The buckets, for the admin API."""
+        return self._buckets
+
+    def jobs(self, courier: Courier) -> Jobs:
+        """The background jobs that carry out the rules of buckets; not started yet."""
+        replicator = Replicator(self._node, self._keys.encryption, courier)
+        dispatcher = Dispatcher(self._buckets, replicator, courier, self._clock, self._settings.region)
+        every_s = self._settings.rules.lifecycle_every_s
+        return Jobs(Lifecycle(self._buckets), dispatcher, self._logs, self._clock, every_s)
 
     async def adopt_bucket(self, name: str) -> bool:
         """Create a bucket for imported objects if it does not exist. False if the name is not a valid bucket name."""
@@ -154,16 +181,19 @@ class S3Api:
         else:
             call = Call(request, about, arguments, headers, await self._verified(request))
         is_account(call.verified.identity.owner)
+        request.account = call.verified.identity.owner
         given = call.headers
         if row.name in locks.IN_DOCUMENT:
             call = await self._with_lock_document(call, row)
         admitted = await self._access.admit(call, row.action)
+        request.bucket = admitted.call.authorizer.bucket if admitted.call.authorizer else None
         row.inputs.check(given, arguments, request.method not in ("GET", "HEAD"))
         if lock_headers.are_in(call.headers):
             locks.check_requested(admitted.call, self._node.quorum_time().earliest_ms)
-        charge = charged(admitted.call)
+        call = replicas.stamped(admitted.call, row.name) if STAMP_HEADER in given else admitted.call
+        charge = charged(call)
         try:
-            served = await row.serve(self._handlers_for(admitted))(admitted.call)
+            served = await row.serve(self._handlers_for(admitted))(call)
         except S3Error as error:
             raise admitted.masked(error) from None
         return Answer(served.status, served.headers + charge, served.body, served.length) if charge else served

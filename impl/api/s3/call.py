@@ -25,6 +25,7 @@ from impl.api.s3.wire.names import Target
 from impl.api.s3.wire.shapes import Owner
 from impl.errors import AmberioError, OutcomeUnknown
 from impl.protocol.change import Condition
+from impl.rules.replication import Stamp
 
 XML_TYPE: Final = ("Content-Type", "application/xml")
 XML_BYTES_MAX: Final = 4 * 1024 * 1024
@@ -53,6 +54,8 @@ class Call(msgspec.Struct, frozen=True):
     """The ACL of the object that the request writes."""
     read_ahead: bytes | None = None
     """The body, if access control had to read it."""
+    stamp: Stamp | None = None
+    """Set if another cluster replicates this change."""
     data_key: DataKey | None = None
     """Encrypts what the request writes (`object/object_keys.py`)."""
 

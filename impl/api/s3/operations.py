@@ -11,6 +11,7 @@ import msgspec
 
 from impl.api.http.exchange import Answer
 from impl.api.node_face import ObjectNode
+from impl.api.s3 import wishes
 from impl.api.s3.access import OF_ANY_KEY, OF_EACH, Place
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.bucket.configuration import Configuration
@@ -27,9 +28,11 @@ from impl.api.s3.object.object_attributes import ObjectAttributes
 from impl.api.s3.object.object_keys import ObjectKeys
 from impl.api.s3.object.objects import Objects
 from impl.api.s3.object.posts import Posts
+from impl.api.s3.object.restores import Restores
 from impl.api.s3.select.queries import Queries
 from impl.api.s3.wire import errors, sse, xml
 from impl.api.s3.wire.errors import S3Error
+from impl.api.s3.wire.xml_structs import paths_in
 from impl.api.s3.wishes import (
     APPENDING,
     DEFAULT_EVENT_HOLD,
@@ -54,6 +57,9 @@ from impl.api.s3.wishes import (
     Wishes,
 )
 from impl.doors import Clock
+from impl.rules.access_logs import BucketLoggingStatus
+from impl.rules.lifecycle import LifecycleConfiguration
+from impl.rules.replication import ReplicationConfiguration
 
 Handle = Callable[[Call], Awaitable[Answer]]
 
@@ -70,9 +76,10 @@ class Handlers:
         self.objects = Objects(node, buckets, keys)
         self.attributes = ObjectAttributes(self.objects)
         self.deletes = Deletes(node, buckets)
-        self.amendments = Amendments(node, buckets, self.objects)
+        self.amendments = Amendments(buckets, self.objects)
         self.locks = Locks(self.objects, self.amendments)
-        self.rules = Rules(self.configuration)
+        self.rules = Rules(self.configuration, buckets)
+        self.restores = Restores(buckets, self.objects, self.amendments)
         self.multipart = Multipart(node, buckets, self.objects, clock, part_bytes_min)
         self.queries = Queries(node, self.objects)
         self.posts = Posts(self.objects)
@@ -345,25 +352,6 @@ ROWS: Final = (
     *_none_of("Inventory", "inventory", "ListInventoryConfigurationsResult"),
     *_none_of("Metrics", "metrics", "ListMetricsConfigurationsResult"),
     _row("GetBucketAbac", "GET bucket abac", _nothing_set("AbacStatus", "<Status>Disabled</Status>")),
-    _row("GetBucketLogging", "GET bucket logging", _nothing_set("BucketLoggingStatus")),
-    _row(
-        "GetBucketNotificationConfiguration",
-        "GET bucket notification",
-        _nothing_set("NotificationConfiguration"),
-        needs="s3:GetBucketNotification",
-    ),
-    _row(
-        "GetBucketLifecycleConfiguration",
-        "GET bucket lifecycle",
-        _unset(errors.NoSuchLifecycleConfiguration),
-        needs="s3:GetLifecycleConfiguration",
-    ),
-    _row(
-        "GetBucketReplication",
-        "GET bucket replication",
-        _unset(errors.ReplicationConfigurationNotFound),
-        needs="s3:GetReplicationConfiguration",
-    ),
     # -- objects
     _row("GetObject", "GET object", lambda on: on.objects.get, _READ, refuses=(ENCRYPTION_OF_READS,)),
     _row(
@@ -461,6 +449,87 @@ ROWS: Final = (
     ),
     _row("GetObjectLegalHold", "GET object legal-hold", lambda on: on.locks.legal_hold, "?versionId"),
     _row("PutObjectLegalHold", "PUT object legal-hold", lambda on: on.locks.put, "?versionId Status"),
+    # -- lifecycle, notifications, access logs, replication
+    _row(
+        "GetBucketLifecycleConfiguration",
+        "GET bucket lifecycle",
+        lambda on: on.rules.lifecycle,
+        needs="s3:GetLifecycleConfiguration",
+    ),
+    _row(
+        "PutBucketLifecycleConfiguration",
+        "PUT bucket lifecycle",
+        lambda on: on.rules.put_lifecycle,
+        " ".join(paths_in(LifecycleConfiguration)),
+        refuses=(wishes.OLDER_TRANSITIONS, wishes.SMALL_TRANSITIONS),
+        needs="s3:PutLifecycleConfiguration",
+    ),
+    _row(
+        "DeleteBucketLifecycle",
+        "DELETE bucket lifecycle",
+        lambda on: on.rules.delete_lifecycle,
+        needs="s3:PutLifecycleConfiguration",
+    ),
+    _row(
+        "RestoreObject",
+        "POST object restore",
+        lambda on: on.restores.restore,
+        "?versionId Days",
+        (wishes.RESTORE_TIERS,),
+        (wishes.RESTORE_QUERIES,),
+    ),
+    _row(
+        "GetBucketNotificationConfiguration",
+        "GET bucket notification",
+        lambda on: on.rules.notification,
+        needs="s3:GetBucketNotification",
+    ),
+    _row(
+        "PutBucketNotificationConfiguration",
+        "PUT bucket notification",
+        lambda on: on.rules.put_notification,
+        " ".join(
+            f"{kind}Configuration/{name}"
+            for kind in ("Topic", "Queue", "CloudFunction")
+            for name in (kind, "Id", "Event", "Filter/S3Key/FilterRule/Name", "Filter/S3Key/FilterRule/Value")
+        ),
+        (wishes.TEST_EVENTS,),
+        (wishes.EVENT_BRIDGE,),
+        needs="s3:PutBucketNotification",
+    ),
+    _row("GetBucketLogging", "GET bucket logging", lambda on: on.rules.logging),
+    _row(
+        "PutBucketLogging",
+        "PUT bucket logging",
+        lambda on: on.rules.put_logging,
+        " ".join(paths_in(BucketLoggingStatus)),
+        refuses=(wishes.LOG_GRANTS,),
+    ),
+    _row(
+        "GetBucketReplication",
+        "GET bucket replication",
+        lambda on: on.rules.replication,
+        needs="s3:GetReplicationConfiguration",
+    ),
+    _row(
+        "PutBucketReplication",
+        "PUT bucket replication",
+        lambda on: on.rules.put_replication,
+        " ".join(
+            path
+            for path in paths_in(ReplicationConfiguration)
+            if "ObjectSize" not in path and path not in wishes.MORE_REPLICAS.names
+        ),
+        (LOCK_TOKEN,),
+        (wishes.REPLICA_OPTIONS, wishes.MORE_REPLICAS),
+        needs="s3:PutReplicationConfiguration",
+    ),
+    _row(
+        "DeleteBucketReplication",
+        "DELETE bucket replication",
+        lambda on: on.rules.delete_replication,
+        needs="s3:PutReplicationConfiguration",
+    ),
     # -- uploads in parts
     _row(
         "CreateMultipartUpload",

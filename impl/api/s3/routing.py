@@ -17,7 +17,7 @@ _AT: Final[dict[Place, tuple[Row, ...]]] = {
 _NOT_OFFERED: Final = frozenset((
     "annotation", "append", "encryptionConfiguration",
     "metadataAnnotationTable", "metadataConfiguration", "metadataInventoryTable", "metadataJournalTable",
-    "metadataTable", "partNumber", "renameObject", "restore", "session", "torrent",
+    "metadataTable", "partNumber", "renameObject", "session", "torrent",
 ))  # fmt: skip
 SUB_RESOURCES: Final = _NOT_OFFERED | {sub_resource for _, _, sub_resource in _AT if sub_resource}
 """All arguments that select an operation of S3, whether it is offered here or not."""

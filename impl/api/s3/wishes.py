@@ -43,9 +43,7 @@ def _named(start: str, names: str) -> tuple[str, ...]:
 NO_PAGES: Final = Wishes(("?continuation-token",), "the list is always empty")
 MFA: Final = Wishes(("x-amz-mfa",), "MFA delete cannot be switched on")
 LOCK_TOKEN: Final = Wishes(("x-amz-bucket-object-lock-token",), "object lock can be enabled without a token")
-RESTORED: Final = Wishes(
-    ("x-amz-optional-object-attributes",), "no object was ever restored, so there is nothing to say of that"
-)
+RESTORED: Final = Wishes(("x-amz-optional-object-attributes",), "every object can be read without being restored")
 LOCKED_OUT: Final = Wishes(
     ("x-amz-confirm-remove-self-bucket-access",), "owners can always change the policy of their bucket again"
 )
@@ -67,6 +65,26 @@ EVENT_HOLDS: Final = Wishes(
     "a retention ends at a date, not after an event",
 )
 EVENT_RETENTION: Final = Wishes(("EventHold/*", "EventHoldDuration/*"), EVENT_HOLDS.why)
+OLDER_TRANSITIONS: Final = Wishes(("Rule/NoncurrentVersionTransition/*",), "the archive keeps one version of each key")
+SMALL_TRANSITIONS: Final = Wishes(
+    ("x-amz-transition-default-minimum-object-size",),
+    "objects below 128 KiB are transitioned only by rules with a filter by size",
+    but="all_storage_classes_128k",
+)
+RESTORE_QUERIES: Final = Wishes(("Type/*", "SelectParameters/*", "OutputLocation/*"), "a restore runs no query")
+RESTORE_TIERS: Final = Wishes(("Tier", "GlacierJobParameters/Tier", "Description"), "a restore is done at once")
+EVENT_BRIDGE: Final = Wishes(("EventBridgeConfiguration/*",), "events go to the operator's targets only")
+TEST_EVENTS: Final = Wishes(("x-amz-skip-destination-validation",), "no test event is sent")
+LOG_GRANTS: Final = Wishes(("LoggingEnabled/TargetGrants/*",), "the policy of their bucket decides who may read logs")
+REPLICA_OPTIONS: Final = Wishes(
+    _named("Rule/Destination/", "AccessControlTranslation/* ReplicationTime/* Metrics/*"),
+    "replicas belong to their bucket's owner, have no deadline, and are always in the operator's metrics",
+)
+MORE_REPLICAS: Final = Wishes(
+    _named("Rule/", "ExistingObjectReplication/Status SourceSelectionCriteria/ReplicaModifications/Status"),
+    "neither existing versions nor changes of replicas are replicated",
+    but="Disabled",
+)
 DEFAULT_EVENT_HOLD: Final = Wishes(("Rule/DefaultRetention/DefaultEventHold/*",), EVENT_HOLDS.why)
 GRANTS_BY_MAIL: Final = Wishes(
     (f"{GRANTEE}EmailAddress",), "accounts have no e-mail addresses", UnresolvableGrantByEmailAddress

@@ -77,6 +77,10 @@ class NodeDouble:
         self.break_after: int | None = None
         self.ends_early = False
         self.now_ms = NOW_MS
+        self.cold_tier = None
+
+    async def restore(self, path: str) -> int:
+        return self.heads[path].size_bytes
 
     def quorum_time(self) -> QuorumTime:
         return QuorumTime(self.now_ms, self.now_ms)

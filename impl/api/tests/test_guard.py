@@ -30,6 +30,7 @@ from impl.api.rights import BLOBS
 from impl.api.s3.api import S3Api
 from impl.api.tests.double import NodeDouble
 from impl.api.tests.faces import ACCOUNTS, KEYS, Faces
+from impl.api.writers import Writers
 from impl.config.settings import S3Settings
 from impl.doors import RealClock
 
@@ -114,7 +115,9 @@ def test_other_requests_get_their_turn_while_a_policy_is_compared_with_many_tabl
         request.body, request.may = json.dumps({"table-changes": changes}).encode(), may
         node = NodeDouble()
         committing = asyncio.create_task(
-            Commits(Namespaces(node), Files(node, Encryption.without_keys(node))).commit_transaction(request)
+            Commits(Namespaces(node), Files(node, Encryption.without_keys(node), Writers(node))).commit_transaction(
+                request
+            )
         )
         seen = [0]
         while not committing.done():

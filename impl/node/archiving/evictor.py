@@ -28,7 +28,7 @@ from impl.node.request.lister import Lister
 from impl.node.topology import Topology
 from impl.node.upkeep.garbage_collector import of_uploads
 from impl.protocol import events
-from impl.protocol.tiering import may_evict
+from impl.protocol.tiering import evict_after_ms, may_evict
 from impl.storage.face import Upkeep
 from impl.storage.parts import PartStore
 from impl.storage.uses import Part
@@ -83,6 +83,8 @@ class Evictor(Collector):
         self._first_batch = 0
         self._evicted = 0
         self._evicted_bytes = 0
+        self.looks_for_transitioned = False
+        """Set it to have the next look evict what lifecycle rules have transitioned."""
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of the evictor, for Prometheus."""
@@ -92,6 +94,11 @@ class Evictor(Collector):
 
     async def look_if_stored(self) -> None:
         """Run `look`, unless nothing was stored since and we were below the limit. Raises InternalError."""
+        if self.looks_for_transitioned:
+            self.looks_for_transitioned = False
+            if sizes := await self._transitioned():
+                self._stored_bytes = -1  # measure anew
+                await self._evict_among(sizes, sum(sizes.values()))
         if self._parts.stored_bytes == self._stored_bytes and self._size_bytes <= self._above_bytes:
             return
         self._stored_bytes = self._parts.stored_bytes
@@ -102,7 +109,25 @@ class Evictor(Collector):
         sizes = await self._measure()
         if self._size_bytes <= self._above_bytes:
             return
-        too_many_bytes = self._size_bytes - int(self._above_bytes * LOW_MARK)
+        await self._evict_among(sizes, self._size_bytes - int(self._above_bytes * LOW_MARK))
+
+    async def _transitioned(self) -> dict[Part, int]:
+        """About FILES_MAX parts on this node of versions that are transitioned and not restored, with their sizes."""
+        sizes: dict[Part, int] = {}
+        after: str | None = ""
+        while after is not None and len(sizes) < FILES_MAX:
+            page = await self._store.registers_with_parts(after, PAGE)
+            after = page.next_after
+            for _, slot, register in page.registers:
+                head = register.head
+                from_ms = evict_after_ms(head.attributes) if head and may_evict(register) else None
+                if head and from_ms is not None and from_ms <= self._clock.now_ms():
+                    gone = set(await self._parts.missing(slot, [ref.digest for ref in head.parts]))
+                    sizes |= {(slot, ref.digest): ref.size_bytes for ref in head.parts if ref.digest not in gone}
+            await self._clock.sleep(PAGE_REST_S)
+        return sizes
+
+    async def _evict_among(self, sizes: dict[Part, int], too_many_bytes: int) -> None:
         oldest_first = self._parts.uses.oldest_first(sizes)
         candidates = {part: _Candidate(sizes[part], set()) for part in oldest_first}
         # from here on, any use of a candidate takes it off the list

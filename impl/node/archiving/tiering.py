@@ -248,6 +248,15 @@ class Tiering(Collector):
         shipped = await self.refusals.retry(path)
         return shipped.generation, self._settings.key_of(path)
 
+    @property
+    def evicts(self) -> bool:
+        """Has the operator allowed bodies to be in the archive alone?"""
+        return self._settings.evict_above_bytes > 0
+
+    def evict_transitioned(self) -> None:
+        """Soon evict this node's parts of what lifecycle rules have transitioned, as far as that is settled."""
+        self._evictor.looks_for_transitioned = True
+
     async def index(self, prefix: str, after: str | None, limit: int) -> tuple[list[Indexed], str | None]:
         """What this node has recorded for the next paths, and the last path scanned if there are more."""
         rows = await self._store.scan(prefix, after, limit)

@@ -1,13 +1,14 @@
 """A running node: what its process can ask of it, and how it shuts down, in reverse order of the start."""
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack
 from typing import Protocol
 
+from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
-from impl.background import BackgroundMetrics
+from impl.background import BackgroundMetrics, BackgroundTask
 from impl.cluster.door import Upgraded
 from impl.cluster.serving import PeerServer
 from impl.node.archiving.importer import OnBucket
@@ -24,6 +25,15 @@ class Closes(Protocol):
     """A background activity that must end before what it depends on is closed."""
 
     async def close(self) -> None: ...
+
+
+class Jobs(Closes, Protocol):
+    """Background work of an API, which uses the node, and its metrics."""
+
+    @property
+    def tasks(self) -> Sequence[BackgroundTask]: ...
+
+    def collect(self) -> Iterable[Metric]: ...
 
 
 class Running:
@@ -62,6 +72,7 @@ class Running:
         self._garbage_collector = garbage_collector
         self._tasks = tasks
         self._locks = locks
+        self._jobs: list[Jobs] = []
 
     def rpc(self, request: Upgraded, transport: asyncio.Transport, leftover: bytes) -> None:
         """Take over a connection on which another node wants a link (impl/cluster/door.py)."""
@@ -69,6 +80,8 @@ class Running:
 
     async def close(self) -> None:
         """Close all links, finish pending disk writes, end the trace, and release the directories."""
+        for jobs in self._jobs:
+            await jobs.close()
         self._server.close()
         for task in self._tasks:
             await task.close()
@@ -87,6 +100,14 @@ class Running:
         self._garbage_collector.end_uploads = end_uploads
         if self.tiering is not None:
             self.tiering.importer.start(on_bucket)
+
+    def run(self, jobs: Jobs) -> None:
+        """Start jobs, and count them among the node's. They are closed first, while the node still works."""
+        self._jobs.append(jobs)
+        self.collectors += (jobs,)
+        self.background.watch(*jobs.tasks)
+        for task in jobs.tasks:
+            task.start()
 
     def abandon(self) -> None:
         """Drop all files without writing anything more, as a kill does; for a simulator."""

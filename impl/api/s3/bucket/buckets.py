@@ -31,6 +31,7 @@ from impl.api.s3.wire.errors import (
 )
 from impl.api.s3.wire.names import check_bucket_name
 from impl.api.s3.wire.tags import BUCKET_TAGS_MAX, check_tags
+from impl.api.writers import Writers
 from impl.doors import Clock
 from impl.model import Stored
 from impl.protocol.change import Condition
@@ -47,13 +48,18 @@ _ABSENT: Final = Condition("absent")
 class Buckets:
     """The buckets of the cluster, and the operations on them."""
 
-    def __init__(self, node: ObjectNode, clock: Clock, region: str, keys: KeyRing) -> None:
+    def __init__(self, node: ObjectNode, clock: Clock, region: str, keys: KeyRing, writers: Writers) -> None:
+        self.writers = writers
         self.guard = BucketGuard(node)
         self.changes = PathQueues()
         self._node = node
         self._clock = clock
         self._region = region
         self._keys = keys
+
+    def writer(self, call: Call) -> ObjectNode:
+        """The node through which a request changes objects, so that the rules of its bucket apply."""
+        return self.writers.into(call.found, call.request, call.stamp)
 
     async def require(self, name: str) -> Bucket:
         """The current bucket of this name. Raises NoSuchBucket."""

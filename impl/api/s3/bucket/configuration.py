@@ -125,3 +125,5 @@ def _check_versioning(bucket: Bucket) -> None:
     """Checked on the bucket as it is written, so that two concurrent changes cannot break it together."""
     if bucket.documents.object_lock is not None and not bucket.is_versioned:
         raise InvalidBucketState("Versioning must be Enabled on a bucket with an Object Lock configuration.")
+    if bucket.documents.replication is not None and not bucket.is_versioned:
+        raise InvalidBucketState("Versioning must be Enabled on a bucket with a replication configuration.")

@@ -1,18 +1,32 @@
 """The operations that read and set a bucket's rules (`impl/rules`)."""
 
-from impl.api.http.exchange import Answer
+from typing import Final
+
+from impl.access.arns import account_id
+from impl.access.authorizer import Authorizer, require
+from impl.access.policy_conditions import RequestProperties
+from impl.api.http.exchange import Answer, HeaderPairs
 from impl.api.s3 import documents, wishes
+from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.bucket.configuration import Configuration
 from impl.api.s3.call import Call, xml_answer
 from impl.api.s3.wire import errors, rule_checks, xml_structs
+from impl.rules.access_logs import BucketLoggingStatus, LoggingEnabled
 from impl.rules.elements import Element
+from impl.rules.lifecycle import LifecycleConfiguration
+from impl.rules.notification import NotificationConfiguration
 from impl.rules.object_lock import ObjectLockConfiguration
+from impl.rules.replication import ReplicationConfiguration
+
+_SMALL_TRANSITIONS: Final = ((wishes.SMALL_TRANSITIONS.names[0], "all_storage_classes_128K"),)
+"""Terraform waits until it reads this header back."""
 
 
 class Rules:
     """The operations on the rules of buckets."""
 
-    def __init__(self, configuration: Configuration) -> None:
+    def __init__(self, configuration: Configuration, buckets: Buckets) -> None:
+        self._buckets = buckets
         self._configuration = configuration
 
     async def object_lock(self, call: Call) -> Answer:
@@ -24,8 +38,100 @@ class Rules:
         wanted = await documents.read_as(call, ObjectLockConfiguration, wishes.DEFAULT_EVENT_HOLD)
         return await self._configuration.put_documents(call, 200, object_lock=rule_checks.object_lock(wanted))
 
+    async def lifecycle(self, call: Call) -> Answer:
+        """GetBucketLifecycleConfiguration."""
+        return _shown(call, call.found.documents.lifecycle, errors.NoSuchLifecycleConfiguration, _SMALL_TRANSITIONS)
 
-def _shown(call: Call, document: Element | None, missing: type[errors.S3Error]) -> Answer:
+    async def put_lifecycle(self, call: Call) -> Answer:
+        """PutBucketLifecycleConfiguration. Transitions are refused where they could have no effect."""
+        wanted = rule_checks.lifecycle(await documents.read_as(call, LifecycleConfiguration, wishes.OLDER_TRANSITIONS))
+        if any(rule.transition for rule in wanted.rule):
+            if self._buckets.writers.node.cold_tier is None:
+                raise errors.InvalidStorageClass("Transitions need an archive with archive.evict_above_bytes set.")
+            if call.found.is_versioned:
+                raise errors.NotImplementedByS3(f"Versions are not transitioned: {wishes.OLDER_TRANSITIONS.why}.")
+        await self._configuration.put_documents(call, 200, lifecycle=wanted)
+        return Answer(200, _SMALL_TRANSITIONS)
+
+    async def delete_lifecycle(self, call: Call) -> Answer:
+        """DeleteBucketLifecycle."""
+        return await self._configuration.put_documents(call, 204, lifecycle=None)
+
+    async def notification(self, call: Call) -> Answer:
+        """GetBucketNotificationConfiguration."""
+        return xml_answer(xml_structs.write(call.found.documents.notification or NotificationConfiguration()))
+
+    async def put_notification(self, call: Call) -> Answer:
+        """PutBucketNotificationConfiguration; an empty one switches notifications off."""
+        wanted = rule_checks.notification(await documents.read_as(call, NotificationConfiguration, wishes.EVENT_BRIDGE))
+        for subscription in wanted.subscriptions:
+            self._check_target(call, subscription.target, replicas=False)
+        return await self._configuration.put_documents(call, 200, notification=wanted if wanted.subscriptions else None)
+
+    async def logging(self, call: Call) -> Answer:
+        """GetBucketLogging."""
+        return xml_answer(xml_structs.write(BucketLoggingStatus(call.found.documents.logging)))
+
+    async def put_logging(self, call: Call) -> Answer:
+        """PutBucketLogging."""
+        wanted = rule_checks.logging(await documents.read_as(call, BucketLoggingStatus, wishes.LOG_GRANTS))
+        if (to := wanted.logging_enabled) is not None:
+            await self._check_log_bucket(call, to)
+        return await self._configuration.put_documents(call, 200, logging=to)
+
+    async def replication(self, call: Call) -> Answer:
+        """GetBucketReplication."""
+        return _shown(call, call.found.documents.replication, errors.ReplicationConfigurationNotFound)
+
+    async def put_replication(self, call: Call) -> Answer:
+        """PutBucketReplication. It applies to changes from now on."""
+        wanted = rule_checks.replication(
+            await documents.read_as(call, ReplicationConfiguration, wishes.REPLICA_OPTIONS)
+        )
+        if not call.found.is_versioned:
+            raise errors.InvalidRequest(
+                "Versioning must be 'Enabled' on the bucket to apply a replication configuration"
+            )
+        self._check_target(call, wanted.target, replicas=True)
+        if not _may_all(call):
+            role = f"arn:aws:iam::{account_id(call.found.owner)}:role/{wanted.target}"
+            require(call.verified.identity, "iam:PassRole", role, self._properties(call))
+        return await self._configuration.put_documents(call, 200, replication=wanted)
+
+    async def delete_replication(self, call: Call) -> Answer:
+        """DeleteBucketReplication."""
+        return await self._configuration.put_documents(call, 204, replication=None)
+
+    def _check_target(self, call: Call, name: str, replicas: bool) -> None:
+        names = [
+            each.name for each in self._buckets.writers.settings.targets if each.serves(call.found.owner, replicas)
+        ]
+        if name not in names:
+            start = "arn:aws:iam:::role/" if replicas else "arn:aws:sqs:::"
+            remedy = " or ".join(start + each for each in names) or "one that the operator adds to s3.rules.targets"
+            raise errors.InvalidArgument(f"The bucket's owner has no target {name[:80]!r}; use {remedy}")
+
+    async def _check_log_bucket(self, call: Call, to: LoggingEnabled) -> None:
+        """It must have the same owner, and the caller must itself be allowed to write there."""
+        unfit = errors.InvalidTargetBucketForLogging(TargetBucket=to.target_bucket)
+        try:
+            bucket = await self._buckets.require(to.target_bucket)
+        except errors.NoSuchBucket:
+            raise unfit from None
+        if bucket.owner != call.found.owner or (bucket.documents.object_lock and bucket.documents.object_lock.rule):
+            raise unfit
+        authorizer = Authorizer(call.verified.identity, bucket, self._properties(call), _may_all(call))
+        authorizer.require("s3:PutObject", f"{to.target_prefix}*")
+
+    def _properties(self, call: Call) -> RequestProperties:
+        return call.properties(self._buckets.writers.node.quorum_time().latest_ms)
+
+
+def _may_all(call: Call) -> bool:
+    return call.authorizer is not None and call.authorizer.may_all
+
+
+def _shown(call: Call, document: Element | None, missing: type[errors.S3Error], headers: HeaderPairs = ()) -> Answer:
     if document is None:
         raise missing(BucketName=call.bucket)
-    return xml_answer(xml_structs.write(document))
+    return xml_answer(xml_structs.write(document), headers)

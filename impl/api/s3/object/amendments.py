@@ -9,7 +9,6 @@ from typing import Final
 
 from impl.access.acl import PRIVATE
 from impl.api.http.exchange import Answer, HeaderPairs
-from impl.api.node_face import ObjectNode
 from impl.api.s3 import versions
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.call import Call, owner_of, xml_answer
@@ -27,8 +26,7 @@ TRIES_MAX: Final = 64
 class Amendments:
     """The operations on object ACLs and tags."""
 
-    def __init__(self, node: ObjectNode, buckets: Buckets, objects: Objects) -> None:
-        self._node = node
+    def __init__(self, buckets: Buckets, objects: Objects) -> None:
         self._buckets = buckets
         self._objects = objects
 
@@ -75,7 +73,7 @@ class Amendments:
         async with self._buckets.changes.turn(call.path):
             for _ in range(TRIES_MAX):
                 head = await self._objects.head(call)
-                written = await self._node.amend(
+                written = await self._buckets.writer(call).amend(
                     call.path,
                     condition=Condition("generation_is", generation=head.generation),
                     write_id=write_id,

@@ -110,11 +110,11 @@ class Deletes:
     async def _write(
         self, call: Call, key: str, version: int | None, condition: Condition, write_id: str | None
     ) -> Written:
-        path, bucket = object_path(call.bucket, key), call.found
+        path, bucket, node = object_path(call.bucket, key), call.found, self._buckets.writer(call)
         if version is not None:
             bypass = call.bypasses_governance(key)
-            return await self._node.delete(path, condition=condition, write_id=write_id, version=version, bypass=bypass)
-        written = await delete_current(self._node, bucket, path, condition=condition, write_id=write_id)
+            return await node.delete(path, condition=condition, write_id=write_id, version=version, bypass=bypass)
+        written = await delete_current(node, bucket, path, condition=condition, write_id=write_id)
         if written.marker and written.outcome != "refused":
             await self._buckets.guard.settle(bucket, path, written, call.request.request_id)
         return written

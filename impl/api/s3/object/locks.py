@@ -36,7 +36,7 @@ class Locks:
         lock = await self._lock(call)
         if lock.mode is None:
             raise NoSuchObjectLockConfiguration()
-        return xml_answer(xml_structs.write(Retention(lock.mode, xml_structs.moment_of(iso_time(lock.until_ms)))))
+        return xml_answer(xml_structs.write(retention_of(lock)))
 
     async def legal_hold(self, call: Call) -> Answer:
         """GetObjectLegalHold."""
@@ -60,6 +60,11 @@ class Locks:
     async def _lock(self, call: Call) -> Lock:
         _check_enabled(call)
         return lock_of((await self._objects.head(call)).attributes)
+
+
+def retention_of(lock: Lock) -> Retention:
+    """A lock's retention as a document."""
+    return Retention(lock.mode, xml_structs.moment_of(iso_time(lock.until_ms)) if lock.mode else None)
 
 
 async def with_document(call: Call) -> Call:

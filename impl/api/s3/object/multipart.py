@@ -11,13 +11,14 @@ from typing import Final
 import msgspec
 
 from impl.access.bucket import Bucket
-from impl.api import conditions, retention
+from impl.api import conditions
 from impl.api.http.exchange import Answer
 from impl.api.node_face import Made, ObjectNode
 from impl.api.s3 import documents, versions
 from impl.api.s3.bucket import listing
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.call import Call, number_argument, once_written, owner_of, write_id_of, xml_answer
+from impl.api.s3.object import state_headers
 from impl.api.s3.object.object_keys import encryption_headers, headers_of_envelope
 from impl.api.s3.object.objects import PARTS_MAX, PUT_BYTES_MAX, Objects, refuse, write_condition
 from impl.api.s3.object.upload_registers import (
@@ -108,7 +109,8 @@ class Multipart:
             else (("x-amz-checksum-algorithm", kind[0].value), (metadata.CHECKSUM_TYPE, kind[1].value))
         )
         document = xml.new_upload(shapes.NewUpload(call.bucket, call.key, upload_id))
-        return xml_answer(document, headers + encryption_headers(call, key))
+        about = encryption_headers(call, key) + state_headers.of_upload(call, self._clock.now_ms())
+        return xml_answer(document, headers + about)
 
     def _owner(self, upload: Head) -> shapes.Owner:
         return owner_of(self._buckets.account_of(dict(upload.attributes)[_OWNER]))
@@ -205,8 +207,8 @@ class Multipart:
         kept = upload_checksums.without_kind(tuple(pair for pair in upload.attributes if pair[0] != _OWNER))
         kept += upload_checksums.of_parts(upload_checksums.kind_of(upload), parts)
         kept = await self._keys.completed(kept, zip((part.number for part in listed), sizes, strict=True))
-        kept = retention.with_default(self._node, call.found, lock_headers.completed(kept))
-        written = await self._node.write(
+        kept = lock_headers.completed(kept)
+        written = await self._buckets.writer(call).write(
             call.path,
             Stored(None, refs, sum(sizes), etag),
             condition=condition,
@@ -219,7 +221,7 @@ class Multipart:
         await self._buckets.guard.settle(call.found, call.path, written, call.request.request_id)
         with once_written("complete, but the upload is not gone yet"):
             await self.registers.end(upload_path(call.bucket, call.key, upload_id))
-        return self._completed(call, written, checksum, kept)
+        return self._completed(call, written, checksum, kept + metadata.of_part_sizes(sizes))
 
     async def _is_over(self, call: Call) -> bool:
         try:
@@ -245,6 +247,7 @@ class Multipart:
         location = f"{'https' if call.request.is_tls else 'http'}://{call.headers.get('host', '')}{call.request.path}"
         completed = shapes.CompletedUpload(location, call.bucket, call.key, etag, checksum)
         about = versions.headers_of_write(call.found, written) + headers_of_envelope(call, attributes)
+        about += state_headers.of_write(call, sum(metadata.part_sizes(attributes)), attributes, self._node)
         return xml_answer(xml.completed_upload(completed), about)
 
     async def abort(self, call: Call) -> Answer:
@@ -300,7 +303,8 @@ class Multipart:
                     kind.algorithm if kind.is_named else None,
                     kind.type if kind.is_named else None,
                 )
-            )
+            ),
+            state_headers.of_upload(call, upload.updated_at_ms),
         )
 
     async def list_uploads(self, call: Call) -> Answer:

@@ -7,7 +7,7 @@ import msgspec
 from impl.access.actions import action_on
 from impl.access.auth import Payload, PayloadKind
 from impl.access.authorizer import NEW_OBJECT
-from impl.api import conditions, retention
+from impl.api import conditions
 from impl.api.encryption.envelope import DataKey
 from impl.api.encryption.streams import Content
 from impl.api.http.exchange import Answer, HeaderPairs
@@ -81,6 +81,7 @@ class Objects:
         attributes = (*attributes, *metadata.of_checksum(checksum))
         written = await self.write(call, stored, metadata.content_type(call.headers), attributes, condition)
         about = versions.headers_of_write(call.found, written) + encryption_headers(call, call.data_key)
+        about += state_headers.of_write(call, stored.size_bytes, attributes, self._node)
         return Answer(200, (("ETag", f'"{written.etag}"'), *about, *metadata.of_checksum(checksum)))
 
     async def stored(self, call: Call, body: CheckedBody) -> Stored:
@@ -118,13 +119,13 @@ class Objects:
         await self._buckets.guard.check(call)
         if call.found.is_versioned:
             versions.check_room(await self._node.head(call.path), len(stored.parts), write_id)
-        written = await self._node.write(
+        written = await self._buckets.writer(call).write(
             call.path,
             stored,
             condition=condition,
             write_id=write_id,
             content_type=content_type,
-            attributes=retention.with_default(self._node, call.found, attributes),
+            attributes=attributes,
             versioned=call.found.is_versioned,
         )
         refuse(call.key, condition, written)
@@ -176,7 +177,7 @@ class Objects:
             for argument, name in _OVERRIDES.items()
             if argument in call.arguments
         }
-        content_headers |= state_headers.of_read(call, head)
+        content_headers |= state_headers.of_read(call, head, self._node)
         if parts:
             content_headers["x-amz-mp-parts-count"] = str(parts)
             content_headers.update(_checksum_of_part(call, head))
@@ -273,6 +274,7 @@ class Objects:
             is_there = copy is not None and copy.etag == written.etag
             checksum = metadata.checksum_in(copy.attributes) if copy is not None and is_there else None
         about = versions.headers_of_copy(call.found, written, head) + encryption_headers(call, call.data_key)
+        about += state_headers.of_write(call, stored.size_bytes, attributes, self._node)
         return xml_answer(xml.copied_object(shapes.Copied(modified_ms, written.etag or "", checksum)), about)
 
     async def _stored_copy(self, call: Call, source: Content) -> tuple[Stored, Checksum | None]:

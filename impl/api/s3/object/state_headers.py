@@ -1,14 +1,54 @@
-"""The headers that report what the rules of a bucket have made of a version, or will. Pure."""
+"""The headers that report what the rules of a bucket have made of a version, or will."""
 
-from impl.api.s3.call import Call
+from urllib.parse import quote
+
+from impl.api.http.exchange import HeaderPairs
+from impl.api.node_face import ObjectNode
+from impl.api.s3.call import Call, http_time
 from impl.api.s3.wire import lock_headers
-from impl.model import Head
+from impl.model import Attributes, Head
 from impl.protocol.retention import lock_of
+from impl.protocol.tiering import EVICT_AFTER
+from impl.rules.elements import Subject
+from impl.rules.lifecycle import Schedule
+from impl.rules.replication import STATUS
 
 
-def of_read(call: Call, version: Head) -> dict[str, str]:
+def of_read(call: Call, version: Head, node: ObjectNode) -> dict[str, str]:
     """For GetObject and HeadObject."""
-    return _of_lock(call, version) if call.found.documents.object_lock else {}
+    rules = call.found.documents
+    headers = _of_lock(call, version) if rules.object_lock else {}
+    if rules.lifecycle and "versionId" not in call.arguments:
+        subject = Subject(call.key, version.size_bytes, version.attributes)
+        headers.update(_of_expiration(Schedule(rules.lifecycle.rule), subject, version.updated_at_ms))
+    for name, value in version.attributes:
+        if name == STATUS:
+            headers["x-amz-replication-status"] = value
+        elif name == EVICT_AFTER and int(value) > node.quorum_time().earliest_ms:
+            headers["x-amz-restore"] = f'ongoing-request="false", expiry-date="{http_time(int(value))}"'
+    return headers
+
+
+def of_write(call: Call, size_bytes: int, attributes: Attributes, node: ObjectNode) -> HeaderPairs:
+    """For a version that was just written."""
+    if (lifecycle := call.found.documents.lifecycle) is None:
+        return ()
+    subject = Subject(call.key, size_bytes, attributes)
+    return _of_expiration(Schedule(lifecycle.rule), subject, node.quorum_time().latest_ms)
+
+
+def of_upload(call: Call, begun_ms: int) -> HeaderPairs:
+    """For an upload that is not complete."""
+    lifecycle = call.found.documents.lifecycle
+    if lifecycle is None or (step := Schedule(lifecycle.rule).abort(call.key, begun_ms)) is None:
+        return ()
+    return ("x-amz-abort-date", http_time(step.due_ms)), ("x-amz-abort-rule-id", quote(step.rule))
+
+
+def _of_expiration(schedule: Schedule, subject: Subject, written_ms: int) -> HeaderPairs:
+    if (step := schedule.expiration(subject, written_ms)) is None:
+        return ()
+    return (("x-amz-expiration", f'expiry-date="{http_time(step.due_ms)}", rule-id="{quote(step.rule)}"'),)
 
 
 def _of_lock(call: Call, version: Head) -> dict[str, str]:

@@ -21,6 +21,7 @@ from typing import Final
 
 from impl.access.bucket import Bucket, creation_id_of, path_of
 from impl.api.node_face import ObjectNode
+from impl.api.walking import is_ours, walk
 from impl.errors import AmberioError
 from impl.model import UPLOAD_PARTS_START, UPLOADS_START, Head
 from impl.protocol.change import NO_CONDITION
@@ -98,10 +99,10 @@ class UploadRegisters:
                 stands[bucket, start] = start == await self._id_start(bucket)
             if stands[bucket, start]:
                 going_on.add(upload_id)
-            elif self._is_ours(path):
+            elif is_ours(self._node, path):
                 await self._delete(path)
         for upload_id in sorted(with_parts.keys() - going_on):
-            if self._is_ours(with_parts[upload_id]):
+            if is_ours(self._node, with_parts[upload_id]):
                 await self._delete_parts(upload_id)
 
     async def _with_parts(self) -> AsyncIterator[tuple[str, str]]:
@@ -123,10 +124,6 @@ class UploadRegisters:
         head = await self._node.head(path_of(bucket))
         return "" if head is None or head.deleted else id_start(creation_id_of(head))
 
-    def _is_ours(self, path: str) -> bool:
-        """Does it fall to this node to delete this? If nodes disagree, several do, or none until they agree."""
-        return self._node.by_preference(self._node.locate(path)[1].nodes)[0] == self._node.node_id
-
     async def _delete_parts(self, upload_id: str) -> None:
         numbers = sorted(await self.parts(upload_id))
         for first in range(0, len(numbers), DELETES_AT_ONCE_MAX):
@@ -136,12 +133,5 @@ class UploadRegisters:
     async def _delete(self, path: str) -> None:
         await self._node.delete(path, condition=NO_CONDITION, write_id=None)
 
-    async def _all(self, start: str) -> AsyncIterator[tuple[str, Head]]:
-        after: str | None = None
-        while True:
-            page = await self._node.list(start, _PAGE, after, False)
-            for item in page.items:
-                yield item
-            after = page.next_after
-            if after is None:
-                return
+    def _all(self, start: str) -> AsyncIterator[tuple[str, Head]]:
+        return walk(self._node, start, _PAGE)

@@ -9,6 +9,7 @@ import msgspec
 from impl.api.http.exchange import Request
 from impl.api.s3.api import S3Api
 from impl.api.tests.double import NodeDouble
+from impl.config.rules import RuleSettings
 from impl.config.settings import S3Settings
 from impl.doors import RealClock
 
@@ -33,9 +34,9 @@ class Reply(msgspec.Struct):
 class Face:
     """The S3 API without access control. `node` is the double below it, with its heads."""
 
-    def __init__(self, node: NodeDouble | None = None) -> None:
+    def __init__(self, node: NodeDouble | None = None, rules: RuleSettings | None = None) -> None:
         self.node = node or NodeDouble()
-        self.api = S3Api(self.node, S3Settings(anonymous=True), None, RealClock())
+        self.api = S3Api(self.node, S3Settings(anonymous=True, rules=rules or RuleSettings()), None, RealClock())
         self._count = 0
 
     async def request(
@@ -52,11 +53,13 @@ class Face:
         return Reply(answer.status, {name.lower(): value for name, value in answer.headers}, body)
 
 
-def run(story: Callable[[Face], Awaitable[None]], node: NodeDouble | None = None) -> None:
+def run(
+    story: Callable[[Face], Awaitable[None]], node: NodeDouble | None = None, rules: RuleSettings | None = None
+) -> None:
     """Run a test scenario on a fresh node with one bucket."""
 
     async def main() -> None:
-        face = Face(node)
+        face = Face(node, rules)
         assert (await face.request("PUT", BUCKET)).status == 200
         await story(face)
 

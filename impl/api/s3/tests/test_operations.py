@@ -22,6 +22,8 @@ from impl.api.s3.wishes import EVERYWHERE
 SAME = {
     "GetBucketLifecycle": "GetBucketLifecycleConfiguration",
     "GetBucketNotification": "GetBucketNotificationConfiguration",
+    "PutBucketLifecycle": "PutBucketLifecycleConfiguration",
+    "PutBucketNotification": "PutBucketNotificationConfiguration",
     "ListDirectoryBuckets": "ListBuckets",
 }
 """Operations that cannot be told apart from another one, which answers them."""
@@ -154,6 +156,8 @@ def test_an_element_of_a_body_that_is_not_granted_fails_the_request_and_changes_
     zone = {"Location": {"Type": "AvailabilityZone", "Name": "x"}}
     directory = {"Bucket": {"Type": "Directory", "DataRedundancy": "SingleAvailabilityZone"}}
     by_mail = grants({"Type": "AmazonCustomerByEmail", "EmailAddress": "a@example.org"})
+    on = {"Status": "Enabled"}
+    rule = {**on, "Destination": {"Bucket": "arn:aws:s3:::other"}}
     asked: list[tuple[str, str, str, dict[str, Any], str]] = [
         ("CreateBucket", "/another", "", {"CreateBucketConfiguration": zone}, "NotImplemented"),
         ("CreateBucket", "/another", "", {"CreateBucketConfiguration": directory}, "NotImplemented"),
@@ -170,6 +174,13 @@ def test_an_element_of_a_body_that_is_not_granted_fails_the_request_and_changes_
                 "MalformedXML",
             )
             for name in ("SHA512", "MD5", "XXHASH64", "XXHASH3", "XXHASH128")
+        ),
+        *(
+            (
+                "PutBucketReplication", BUCKET, "replication",
+                {"ReplicationConfiguration": {"Role": "r", "Rules": [{**rule, **more}]}}, "NotImplemented",
+            )
+            for more in ({"ExistingObjectReplication": on}, {"SourceSelectionCriteria": {"ReplicaModifications": on}})
         ),
     ]  # fmt: skip
 

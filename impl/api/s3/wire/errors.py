@@ -159,6 +159,12 @@ class InvalidEncryptionAlgorithm(S3Error):
     remedy = "Name AES256 as the algorithm of your key."
 
 
+class InvalidObjectState(S3Error):
+    code, status = "InvalidObjectState", 403
+    message = "Restore is not allowed for the object's current storage class"
+    remedy = "Just read the object: no [lifecycle](lifecycle.md) rule has moved it."
+
+
 class InvalidPart(S3Error):
     code, status = "InvalidPart", 400
     message = (
@@ -211,6 +217,12 @@ class InvalidTag(S3Error):
     code, status = "InvalidTag", 400
     message = "The tag provided was not a valid tag."
     remedy = "Correct the tag that the message names."
+
+
+class InvalidTargetBucketForLogging(S3Error):
+    code, status = "InvalidTargetBucketForLogging", 400
+    message = "The target bucket for logging does not exist, has another owner, or has a default retention."
+    remedy = "Create a bucket for the logs, with the same account."
 
 
 class InvalidURI(S3Error):
@@ -305,7 +317,7 @@ class NoSuchObjectLockConfiguration(S3Error):
 class NoSuchLifecycleConfiguration(S3Error):
     code, status = "NoSuchLifecycleConfiguration", 404
     message = "The lifecycle configuration does not exist"
-    remedy = "None is needed: no bucket has one here."
+    remedy = "None is needed: the bucket has no such rules."
 
 
 class NoSuchPublicAccessBlockConfiguration(S3Error):
@@ -374,7 +386,7 @@ class PreconditionFailed(S3Error):
 class ReplicationConfigurationNotFound(S3Error):
     code, status = "ReplicationConfigurationNotFoundError", 404
     message = "The replication configuration was not found"
-    remedy = "None is needed: no bucket has one here."
+    remedy = "None is needed: the bucket has no such rules."
 
 
 class ServerSideEncryptionConfigurationNotFound(S3Error):

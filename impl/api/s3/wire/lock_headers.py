@@ -27,7 +27,7 @@ def requested(headers: Mapping[str, str]) -> Lock:
     for name, value, allowed in ((MODE, mode, get_args(Mode)), (HOLD, hold, get_args(Hold))):
         if value is not None and value not in allowed:
             raise InvalidArgument(f"{name} is {value[:80]!r}; use {' or '.join(allowed)}", ArgumentName=name)
-    moment = moment_of(until or "")
+    moment = moment_of(until) if until and "T" in until else None  # a policy would take 20300131 for seconds
     if until is not None and moment is None:
         raise InvalidArgument(f"{UNTIL} is {until[:80]!r}; use ISO 8601: 2030-01-31T00:00:00Z", ArgumentName=UNTIL)
     return Lock(cast(Mode | None, mode), epoch_ms(moment) if moment else 0, cast(Hold | None, hold))

@@ -46,10 +46,15 @@ def write(document: msgspec.Struct) -> bytes:
     return _document(type(document).__name__, *_elements(document))
 
 
+def paths_in(kind: type[msgspec.Struct]) -> list[str]:
+    """The paths below the root of all elements that hold text."""
+    return [path.removeprefix("/") for path in _paths(_schema(kind))]
+
+
 def moment_of(text: str) -> datetime | None:
     """An ISO 8601 time since 1970 in UTC, which is also the default zone; None if the text is not one."""
     try:
-        moment = datetime.fromisoformat(text.strip())
+        moment = datetime.fromisoformat(text)
         moment = moment.astimezone(UTC) if moment.tzinfo else moment.replace(tzinfo=UTC)
     except (ValueError, OverflowError):
         return None
@@ -61,6 +66,15 @@ def epoch_ms(moment: datetime) -> int:
     return (moment - _EPOCH) // timedelta(milliseconds=1)
 
 
+def _paths(schema: inspect.Type) -> list[str]:
+    match schema:
+        case inspect.UnionType(types=(inner, *_)) | inspect.VarTupleType(item_type=inner):
+            return _paths(inner)
+        case inspect.StructType():
+            return [f"/{field.encode_name}{below}" for field in schema.fields for below in _paths(field.type)]
+    return [""]
+
+
 def _value(element: Element, schema: inspect.Type) -> object:
     match schema:
         case inspect.UnionType(types=(inner, *_)) | inspect.VarTupleType(item_type=inner):
@@ -70,7 +84,7 @@ def _value(element: Element, schema: inspect.Type) -> object:
         case inspect.StrType():
             return _text(element)
         case inspect.DateTimeType():
-            if (moment := moment_of(_text(element))) is None:
+            if (moment := moment_of(_text(element).strip())) is None:
                 raise _malformed(f"{_text(element)[:80]!r} is not a time such as 2030-01-31T00:00:00Z")
             return moment
     if (text := _text(element).strip()).lower() == "null":  # msgspec would take it for an absent element

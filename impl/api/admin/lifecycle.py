@@ -1,0 +1,82 @@
+"""Explains what a bucket's lifecycle rules would do, with the worker's own judgement, and changes nothing."""
+
+from typing import Annotated, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from impl.access.bucket import Bucket
+from impl.api.admin.endpoints import endpoint
+from impl.api.s3.bucket.buckets import Buckets
+from impl.api.s3.jobs.lifecycle import Lifecycle
+from impl.api.s3.wire.errors import NoSuchLifecycleConfiguration
+from impl.api.versions import spelled
+from impl.rules.lifecycle import Action, LifecycleConfiguration
+
+UPLOADS_MAX: Final = 10_000
+_NEEDS: Final = ("s3:GetLifecycleConfiguration", "s3:ListBucketVersions", "s3:ListBucketMultipartUploads")
+
+
+class LifecycleQuestion(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """What is due `in_days` from now? With `disabled`, rules that are switched off count, too."""
+
+    bucket: str
+    in_days: Annotated[int, msgspec.Meta(ge=0, le=36_500)] = 0
+    disabled: bool = False
+    after: str | None = None
+
+
+class LifecycleStep(msgspec.Struct, frozen=True):
+    """What a rule does to a version, or to the upload with this id. It waits while it is `held_by` something."""
+
+    key: str
+    version: str
+    action: Action
+    due_ms: int
+    rule: str
+    why: str
+    held_by: str = ""
+
+
+class LifecycleSteps(msgspec.Struct, frozen=True):
+    """A page, which may be empty; go on from `next_after` until that is null. The first has up to 10,000 uploads."""
+
+    steps: list[LifecycleStep]
+    next_after: str | None
+
+
+class LifecycleAdmin:
+    """The operations on lifecycle rules that S3 lacks."""
+
+    def __init__(self, buckets: Buckets) -> None:
+        self._buckets = buckets
+        self._lifecycle = Lifecycle(buckets)
+
+    @endpoint("GET", "/buckets/{bucket}/lifecycle", "GetLifecycleSteps", needs=_NEEDS)
+    async def explain(self, asked: LifecycleQuestion) -> LifecycleSteps:
+        """What the lifecycle rules would do to the bucket as it is now, and why."""
+        bucket, lifecycle = await self._bucket(asked), self._lifecycle
+        at_ms = lifecycle.now_ms + asked.in_days * lifecycle.schedule(bucket).day_ms
+        steps = await self._of_uploads(bucket, at_ms) if asked.after is None else []
+        page = await lifecycle.page(bucket, asked.after)
+        for path, head in page.items:
+            for step, held_by in lifecycle.due(bucket, path, head, at_ms):
+                key, version = path.partition("/")[2], spelled(step.version)
+                steps.append(LifecycleStep(key, version, step.action, step.due_ms, step.rule, step.why, held_by))
+        return LifecycleSteps(steps, page.next_after)
+
+    async def _bucket(self, asked: LifecycleQuestion) -> Bucket:
+        bucket = await self._buckets.require(asked.bucket)
+        if (configured := bucket.documents.lifecycle) is None:
+            raise NoSuchLifecycleConfiguration()
+        if asked.disabled:
+            configured = LifecycleConfiguration(tuple(replace(rule, status="Enabled") for rule in configured.rule))
+        return replace(bucket, documents=replace(bucket.documents, lifecycle=configured))
+
+    async def _of_uploads(self, bucket: Bucket, at_ms: int) -> list[LifecycleStep]:
+        steps = []
+        async for path, key, step in self._lifecycle.overdue_uploads(bucket, at_ms):
+            steps.append(LifecycleStep(key, path.rpartition("/")[2], step.action, step.due_ms, step.rule, step.why))
+            if len(steps) == UPLOADS_MAX:
+                break
+        return steps

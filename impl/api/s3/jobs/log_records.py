@@ -1,0 +1,98 @@
+"""One request as a line of an access log ("Amazon S3 server access log format"). Pure."""
+
+import re
+from datetime import UTC, datetime
+from string import punctuation
+from typing import Final, NamedTuple
+from urllib.parse import quote, unquote_plus
+
+from impl.access.arns import canonical_user_id
+from impl.access.bucket import Bucket
+from impl.api.http.exchange import Answer, Request
+from impl.api.s3.operations import ROWS
+
+FIELD_CHARS_MAX: Final = 4096
+_SAFE: Final = punctuation.replace('"', "").replace("\\", "")
+_SECRET: Final = re.compile("signature|security-token|customer-key$", re.IGNORECASE)
+_OPERATIONS: Final = {
+    row.metric: f"{'COPY' if 'Copy' in row.name else row.place[0]}.{row.place[2] or row.place[1]}".upper()
+    for row in ROWS
+} | {
+    "s3_upload_part": "PUT.PART",
+    "s3_upload_part_copy": "COPY.PART",
+    "s3_complete_multipart_upload": "POST.UPLOAD",
+    "s3_abort_multipart_upload": "DELETE.UPLOAD",
+    "s3_list_parts": "GET.UPLOAD",
+    "s3_delete_objects": "POST.MULTI_OBJECT_DELETE",
+    "s3_post_object": "POST.OBJECT",
+}
+
+
+class Served(NamedTuple):
+    """A request, its answer, and the time until that began."""
+
+    request: Request
+    answer: Answer
+    took_ms: int
+
+
+def record(bucket: Bucket, key: str | None, served: Served, now_ms: int, node_id: str) -> bytes:
+    """The line. Clients cannot forge fields or lines, and it has nothing with which to repeat the request."""
+    request, answer, took_ms = served
+    query = "&".join(map(_redacted, request.query.split("&")))
+    fields = (
+        canonical_user_id(bucket.owner),
+        bucket.name,
+        f"[{datetime.fromtimestamp((now_ms - took_ms) // 1000, UTC):%d/%b/%Y:%H:%M:%S %z}]",
+        _word(request.source_ip),
+        canonical_user_id(request.account) if request.account else None,
+        request.request_id,
+        "REST." + _OPERATIONS.get(request.operation or "", f"{request.method}.UNKNOWN").replace("-", "_"),
+        key and quote(key),
+        _quoted(f"{request.method} {request.path}{'?' if query else ''}{query} HTTP/{request.version}"),
+        answer.status,
+        request.error_code,
+        None if request.method == "HEAD" else answer.length,
+        _word(_object_bytes(request, answer)),
+        str(took_ms),
+        str(took_ms),
+        _quoted(request.header(b"referer")),
+        _quoted(request.header(b"user-agent")),
+        dict(answer.headers).get("x-amz-version-id"),
+        node_id,
+        *_signature(request),
+        _word(request.header(b"host")),
+        *(None, None, None),  # TLS version, access point, whether an ACL was needed
+    )
+    return " ".join(str(field or "-") for field in fields).encode() + b"\n"
+
+
+def _object_bytes(request: Request, answer: Answer) -> str | None:
+    if request.operation in ("s3_put_object", "s3_upload_part"):
+        return request.header(b"x-amz-decoded-content-length") or request.header(b"content-length")
+    if request.operation in ("s3_get_object", "s3_head_object") and answer.status < 300:
+        return dict(answer.headers).get("Content-Range", str(answer.length)).rpartition("/")[2]
+    return None
+
+
+def _signature(request: Request) -> tuple[str | None, None, str | None]:
+    """Its version, the cipher suite (not known here), and where it is."""
+    header = request.header(b"authorization") or ""
+    if header.startswith("AWS"):
+        return "SigV4" if header.startswith("AWS4") else "SigV2", None, "AuthHeader"
+    if "Signature=" in request.query:
+        return "SigV4" if "X-Amz-Signature=" in request.query else "SigV2", None, "QueryString"
+    return None, None, None
+
+
+def _redacted(argument: str) -> str:
+    name = argument.partition("=")[0]
+    return f"{name}=XXXX" if _SECRET.search(unquote_plus(name)) else argument
+
+
+def _word(text: str | None, also_safe: str = "") -> str:
+    return quote((text or "-")[:FIELD_CHARS_MAX].encode("latin-1", "replace"), safe=_SAFE + also_safe)
+
+
+def _quoted(text: str | None) -> str:
+    return f'"{_word(text, " ")}"'

@@ -1,0 +1,187 @@
+"""What the lifecycle worker removes and when, on a node whose time the tests set."""
+
+from typing import Any
+
+import pytest
+
+from impl import metrics
+from impl.api.s3.jobs import lifecycle
+from impl.api.s3.tests.botocore_rig import serialised
+from impl.api.s3.tests.face import BUCKET, Face, run
+from impl.api.tests.double import NOW_MS, Listing, NodeDouble
+from impl.errors import NoQuorum
+from impl.rules.elements import DAY_MS
+from impl.server.courier import RealCourier
+from impl.tests.moved import assert_moved
+
+MIDNIGHT_MS = NOW_MS - NOW_MS % DAY_MS
+"""2023-11-14, the day on which the double's time begins."""
+DAILY = {"Expiration": {"Days": 1}}
+A, B = {"Key": "a", "Value": "1 +"}, {"Key": "b", "Value": ""}
+
+
+async def configure(face: Face, *rules: dict[str, Any]) -> str | None:
+    document = {"Rules": [{"Status": "Enabled", **rule} for rule in rules]}
+    body = serialised("PutBucketLifecycleConfiguration", Bucket="b", LifecycleConfiguration=document)
+    return (await face.request("PUT", BUCKET, "lifecycle", body)).error
+
+
+async def keep_versions(face: Face) -> None:
+    body = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
+    await face.request("PUT", BUCKET, "versioning", body)
+
+
+async def left_on(face: Face, day: int, early_ms: int = 0) -> dict[str, tuple[int, ...]]:
+    """The versions of each key after a pass at the beginning of this day."""
+    face.node.now_ms = MIDNIGHT_MS + day * DAY_MS - early_ms
+    await lifecycle.Lifecycle(face.api.buckets).look()
+    heads = face.node.heads.items()
+    return {path.split("/")[1]: head.version_ids for path, head in heads if path[0] != "/" and head.versions}
+
+
+@pytest.mark.parametrize("when", [{"Days": 2}, {"Date": "2023-11-17T00:00:00Z"}], ids=str)
+def test_an_object_expires_at_the_midnight_that_its_header_names(when: dict[str, Any]) -> None:
+    async def story(face: Face) -> None:
+        await configure(face, {"Expiration": {"Days": 9}}, {"ID": "the first", "Expiration": when})
+        for method in ("PUT", "HEAD"):
+            header = (await face.request(method, f"{BUCKET}/k")).headers["x-amz-expiration"]
+            assert header == 'expiry-date="Fri, 17 Nov 2023 00:00:00 GMT", rule-id="the%20first"'
+        assert await left_on(face, 3, early_ms=1) == {"k": (0,)}
+        assert await left_on(face, 3) == {}
+
+    run(story)
+
+
+@pytest.mark.parametrize(
+    ("rule", "left"),
+    [
+        ({"Status": "Disabled"}, "x xx yyy"),
+        ({"Filter": {}}, ""),
+        ({"Prefix": "x"}, "yyy"),
+        ({"Filter": {"Prefix": "xx"}}, "x yyy"),
+        ({"Filter": {"Tag": A}}, "x"),
+        ({"Filter": {"And": {"Tags": [A, B]}}}, "x xx"),
+        ({"Filter": {"And": {"Prefix": "x", "Tags": [A]}}}, "x yyy"),
+        ({"Filter": {"And": {"ObjectSizeGreaterThan": 1, "ObjectSizeLessThan": 3}}}, "x yyy"),
+    ],
+    ids=str,
+)
+def test_a_rule_removes_only_what_its_filter_selects(rule: dict[str, Any], left: str) -> None:
+    async def story(face: Face) -> None:
+        await configure(face, DAILY | rule, {"Prefix": "z", **DAILY})
+        for key, tags in (("x", "a=2"), ("xx", "a=1%20%2B"), ("yyy", "b=&a=1%20%2B")):
+            await face.request("PUT", f"{BUCKET}/{key}", "", key.encode(), {"x-amz-tagging": tags})
+        assert list(await left_on(face, 9)) == left.split()
+
+    run(story)
+
+
+def test_an_expired_version_gets_a_marker_then_goes_and_then_the_marker_does() -> None:
+    async def story(face: Face) -> None:
+        await keep_versions(face)
+        await configure(face, DAILY, {"NoncurrentVersionExpiration": {"NoncurrentDays": 3}})
+        await face.request("PUT", f"{BUCKET}/k")
+        assert await left_on(face, 2) == await left_on(face, 6, early_ms=1) == {"k": (1, 2)}
+        assert await left_on(face, 6) == {}
+
+    run(story)
+
+
+def test_the_newest_noncurrent_versions_stay_and_so_do_locked_ones_until_their_date() -> None:
+    async def story(face: Face) -> None:
+        await face.request("DELETE", BUCKET)
+        await face.request("PUT", BUCKET, headers={"x-amz-bucket-object-lock-enabled": "true"})
+        older = {"NoncurrentDays": 1, "NewerNoncurrentVersions": 2}
+        await configure(face, {"NoncurrentVersionExpiration": older, "Expiration": {"ExpiredObjectDeleteMarker": True}})
+        lock = {"x-amz-object-lock-mode": "GOVERNANCE", "x-amz-object-lock-retain-until-date": "2023-11-24T00:00:00Z"}
+        for headers in (lock, {}, {}, {}, {}):
+            await face.request("PUT", f"{BUCKET}/k", headers=headers)
+        for key in ("k", "only-a-marker"):
+            await face.request("DELETE", f"{BUCKET}/{key}")
+        assert await left_on(face, 10, early_ms=1) == {"k": (1, 4, 5, 6)}
+        assert await left_on(face, 10) == {"k": (4, 5, 6)}
+
+    run(story)
+
+
+def test_an_old_upload_is_aborted_with_its_parts() -> None:
+    async def story(face: Face) -> None:
+        await configure(face, {"AbortIncompleteMultipartUpload": {"DaysAfterInitiation": 1}})
+        upload = f"uploadId={(await face.request('POST', f'{BUCKET}/k', 'uploads')).text('UploadId')}"
+        await face.request("PUT", f"{BUCKET}/k", f"{upload}&partNumber=1", b"x")
+        await left_on(face, 2, early_ms=1)
+        assert "16 Nov 2023" in (await face.request("GET", f"{BUCKET}/k", upload)).headers["x-amz-abort-date"]
+        await left_on(face, 2)
+        assert [path for path, head in face.node.heads.items() if not head.deleted] == [f"/b{BUCKET}"]
+
+    run(story)
+
+
+class Interrupted(NodeDouble):
+    """Calls `meanwhile` before it returns a page of objects."""
+
+    meanwhile: Any = None
+
+    async def list(
+        self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool = False
+    ) -> Listing:
+        page = await super().list(prefix, limit, after, include_deleted, with_older)
+        if with_older:
+            await self.meanwhile(after)
+        return page
+
+
+@pytest.mark.parametrize("change", [("PUT", f"{BUCKET}/k"), ("DELETE", BUCKET, "lifecycle")], ids=["object", "rules"])
+def test_what_changes_after_it_was_listed_is_judged_again(change: Any) -> None:
+    async def story(face: Face) -> None:
+        await configure(face, DAILY)
+        await face.request("PUT", f"{BUCKET}/k")
+        node.meanwhile = lambda _: face.request(*change)
+        assert await left_on(face, 9) == {"k": (0,)}
+
+    run(story, node := Interrupted())
+
+
+def test_another_worker_resumes_a_pass_where_it_broke_off(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(lifecycle, "PAGE", 1)
+    pages = []
+
+    async def fail_once(after: str | None) -> None:
+        pages.append((after or "-")[-1])
+        if len(pages) == 3:
+            raise NoQuorum("gone")
+
+    async def story(face: Face) -> None:
+        await configure(face, DAILY)
+        for key in "abcd":
+            await face.request("PUT", f"{BUCKET}/{key}")
+        node.meanwhile, jobs = fail_once, face.api.jobs(RealCourier())
+        await jobs.lifecycle.look()
+        assert_moved(jobs, metrics.LIFECYCLE_ERRORS)
+        assert list(await left_on(face, 9)) == ["a", "b"]
+        assert await left_on(face, 9) == {}
+        assert "".join(pages) == "-ab" + "bc" + "-a"
+
+    run(story, node := Interrupted())
+
+
+@pytest.mark.parametrize(
+    ("rules", "code"),
+    [
+        ([{"ID": "a" * 256, **DAILY}], "InvalidArgument"),
+        ([{"ID": "same", **DAILY}] * 2, "InvalidArgument"),
+        ([{"Status": "enabled", **DAILY}], "MalformedXML"),
+        ([{"Expiration": {"Days": 0}}], "InvalidArgument"),
+        ([{"Expiration": {"Date": "2030-01-01T12:00:00Z"}}], "InvalidArgument"),
+        ([{"Expiration": {"Days": 1, "ExpiredObjectDeleteMarker": True}}], "MalformedXML"),
+        ([{"Filter": {"Prefix": "a", "And": {"Tags": [A]}}, **DAILY}], "MalformedXML"),
+        ([{"Filter": {"Tag": A}, "AbortIncompleteMultipartUpload": {"DaysAfterInitiation": 1}}], "InvalidRequest"),
+        ([{"Prefix": "a"}], "InvalidRequest"),
+        ([{"Transitions": [{"Days": 1, "StorageClass": "GLACIER"}]}], "InvalidStorageClass"),
+    ],
+)
+def test_rules_that_cannot_be_carried_out_are_refused(rules: list[dict[str, Any]], code: str) -> None:
+    async def story(face: Face) -> None:
+        assert await configure(face, *rules) == code
+
+    run(story)

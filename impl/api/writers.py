@@ -1,0 +1,187 @@
+"""Changes objects as the rules of their bucket demand: with its default retention, and through its outbox.
+
+Every API changes objects through `Writers.into`. For a bucket without such rules, that is the node itself.
+"""
+
+from collections.abc import Awaitable, Callable, Collection
+from contextlib import suppress
+from functools import partial
+from typing import Any, NotRequired, TypedDict, Unpack, cast
+
+from msgspec.structs import replace
+
+from impl.access.bucket import Bucket
+from impl.api.http.body import BodyStream, WholeBody
+from impl.api.http.exchange import Request
+from impl.api.node_face import ObjectNode, Written
+from impl.api.outbox import owed
+from impl.api.outbox.entries import Entry, Origin, announced, finished, withdrawn
+from impl.api.outbox.registers import Outboxes
+from impl.api.s3.path_queues import PathQueues
+from impl.config.rules import RuleSettings
+from impl.errors import AmberioError, Locked, NoQuorum, OutcomeUnknown, Overloaded, PreconditionFailed
+from impl.model import NULL_VERSION, Applied, Attributes, Stored, with_attribute
+from impl.protocol.change import NO_CONDITION, Condition, recorded
+from impl.protocol.events import Operation
+from impl.protocol.retention import Lock, lock_of, with_lock
+from impl.rules.elements import Subject
+from impl.rules.replication import STATUS, Stamp
+
+
+class Writers:
+    """What all changes of objects on one node share. `congested` are the buckets whose backlog is at its limit."""
+
+    def __init__(self, node: ObjectNode, settings: RuleSettings | None = None) -> None:
+        self.node = node
+        self.settings = settings or RuleSettings()
+        self.outboxes = Outboxes(node)
+        self.turns = PathQueues()
+        self.congested: Collection[str] = ()
+
+    def into(self, bucket: Bucket | None, by: Request | Origin, stamp: Stamp | None = None) -> ObjectNode:
+        """The node, for changing objects of this bucket. `stamp` marks the changes as replicated."""
+        if bucket is None:
+            return self.node
+        rules = bucket.documents
+        if not (rules.object_lock or rules.notification or rules.replication or stamp):
+            return self.node
+        if isinstance(by, Request):
+            by = Origin(by.operation or "", by.request_id, by.account, by.source_ip, stamp)
+        return cast(ObjectNode, _Writer(self, bucket, by))
+
+
+class _Terms(TypedDict):
+    """The arguments of a change that rules may alter."""
+
+    condition: Condition
+    write_id: str | None
+    attributes: NotRequired[Attributes]
+
+
+_Make = Callable[..., Awaitable[Written]]
+"""Makes a change, given its terms."""
+
+
+class _Writer:
+    """Passes everything to the node except changes."""
+
+    def __init__(self, writers: Writers, bucket: Bucket, origin: Origin) -> None:
+        self._writers = writers
+        self._node = writers.node
+        self._outboxes = writers.outboxes
+        self._bucket = bucket
+        self._origin = origin
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._node, name)
+
+    async def put(self, path: str, body: bytes | BodyStream, *, content_type: str, **terms: Unpack[_Terms]) -> Written:
+        stored = await self._node.store(path, WholeBody(body) if isinstance(body, bytes) else body)
+        return await self.write(path, stored, content_type=content_type, **terms)
+
+    async def write(
+        self, path: str, stored: Stored, *, content_type: str, versioned: bool = False, **terms: Unpack[_Terms]
+    ) -> Written:
+        terms["attributes"] = self._retained(terms.get("attributes", ()))
+        make = partial(self._node.write, path, stored, content_type=content_type, versioned=versioned)
+        return await self._change("put", path, make, terms)
+
+    async def mark(self, path: str, *, versioned: bool, **terms: Unpack[_Terms]) -> Written:
+        return await self._change("mark", path, partial(self._node.mark, path, versioned=versioned), terms)
+
+    async def amend(self, path: str, *, version: int, bypass: bool = False, **terms: Unpack[_Terms]) -> Written:
+        return await self._change("amend", path, partial(self._node.amend, path, version=version, bypass=bypass), terms)
+
+    async def delete(
+        self, path: str, *, version: int = NULL_VERSION, bypass: bool = False, **terms: Unpack[_Terms]
+    ) -> Written:
+        make = partial(self._node.delete, path, version=version, bypass=bypass)
+        return await self._change("delete", path, make, terms)
+
+    def _retained(self, attributes: Attributes) -> Attributes:
+        """The attributes with the default retention from now on, unless they have a retention. Raises NoQuorum."""
+        configured, asked = self._bucket.documents.object_lock, lock_of(attributes)
+        if configured is None or configured.rule is None or asked.mode is not None:
+            return attributes
+        time, default = self._node.quorum_time(), configured.rule.default_retention
+        if not time.earliest_ms:
+            raise NoQuorum("too few nodes have reported their time to start a retention; try again")
+        return with_lock(attributes, Lock(default.mode, default.until_ms(time.latest_ms), asked.hold))
+
+    async def _change(self, operation: Operation, path: str, make: _Make, terms: _Terms) -> Written:
+        if (stamp := self._origin.stamp) is None:
+            return await self._reported(operation, path, make, terms)
+        written = await self._reported(operation, path, make, await self._fenced(path, stamp, terms))
+        if written.outcome == "refused":
+            raise Overloaded(f"{path!r} was changed while its replica arrived; try again")
+        return written
+
+    async def _fenced(self, path: str, stamp: Stamp, terms: _Terms) -> _Terms:
+        """The terms on which a replicated change takes effect once, and never after a later one (spec: Arrive)."""
+        head, write_id = await self._node.head(path), f"replica {stamp}"
+        if recorded(head, write_id) is None and stamp.is_outdated(head):
+            raise PreconditionFailed(f"{path!r} has this replicated change already, or a later one")
+        unchanged = Condition("generation_is", generation=head.generation if head else 0)
+        condition = unchanged if terms["condition"] == NO_CONDITION else terms["condition"]  # an amend has its own
+        return _Terms(condition=condition, write_id=write_id, attributes=stamp.on(terms.get("attributes", ())))
+
+    async def _reported(self, operation: Operation, path: str, make: _Make, terms: _Terms) -> Written:
+        if not (self._bucket.documents.notification or self._bucket.documents.replication):
+            return await make(**terms)
+        async with self._writers.turns.turn(path):
+            entry = self._entry(operation, path, terms)
+            if entry is None or (terms["write_id"] and recorded(await self._node.head(path), entry.write_id)):
+                # nothing new to report; but confirm earlier changes before this one pushes them out of the head
+                await self._outboxes.update(path)
+                return await make(**terms)
+            terms["write_id"] = entry.write_id
+            if operation == "put" and any(delivery.destination for delivery in entry.deliveries):
+                terms["attributes"] = with_attribute(terms["attributes"], STATUS, "PENDING")
+            await self._announce(path, entry)
+            return await self._carry_out(path, entry, partial(make, **terms))
+
+    def _entry(self, operation: Operation, path: str, terms: _Terms) -> Entry | None:
+        """The entry for a change; None if no target is owed it."""
+        event = owed.event_of(operation, self._origin)
+        subject = Subject(path.partition("/")[2], attributes=terms.get("attributes", ()))
+        if event is None or not (deliveries := tuple(owed.deliveries(self._bucket.documents, event, subject))):
+            return None
+        unique, now_ms = self._outboxes.new_id(), self._node.quorum_time().latest_ms
+        return Entry(unique, terms["write_id"] or unique, event, now_ms, self._bucket.owner, self._origin, deliveries)
+
+    async def _announce(self, path: str, entry: Entry) -> None:
+        if self._bucket.name in self._writers.congested:
+            raise Overloaded(f"too many changes of {self._bucket.name} wait for notification or replication; slow down")
+        try:
+            await self._outboxes.update(path, lambda entries: announced(entries, entry))
+        except OutcomeUnknown as error:
+            raise NoQuorum(f"the change of {path!r} could not be announced; nothing was written") from error
+
+    async def _carry_out(self, path: str, entry: Entry, make: _Make) -> Written:
+        """Make an announced change. If its outcome is unknown, the entry stays for others to confirm or abandon."""
+        try:
+            written = await make()
+        except AmberioError as error:
+            if error.outcome == "failed" or isinstance(error, Locked):
+                await self._withdraw(path, entry)
+            raise
+        if written.outcome in ("applied", "replayed"):
+            await self._finish(path, replace(entry, applied=_record(entry.write_id, written)))
+        else:
+            await self._withdraw(path, entry)
+        return written
+
+    async def _finish(self, path: str, entry: Entry) -> None:
+        time = self._node.quorum_time
+        try:
+            await self._outboxes.update(path, lambda entries: finished(entries, entry, time().latest_ms))
+        except AmberioError as error:
+            raise OutcomeUnknown(f"{path!r} is changed, but not yet its outbox: {error}") from error
+
+    async def _withdraw(self, path: str, entry: Entry) -> None:
+        with suppress(AmberioError):  # it is abandoned later
+            await self._outboxes.update(path, lambda entries: withdrawn(entries, entry))
+
+
+def _record(write_id: str, made: Written) -> Applied:
+    return Applied(write_id, made.generation, made.etag, made.size_bytes, made.deleted, made.version, made.marker)
