@@ -9,6 +9,7 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
+import boto3
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from hypothesis import example, given, settings
@@ -33,12 +34,14 @@ from integration.s3_fixtures import LARGE, bucket, s3  # noqa: F401 - fixtures
 # ruff: noqa: F811
 
 CALLS_MAX = 3
+PROXY = "127.0.0.3"
 MIB = 1024 * 1024
 
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[GrpcNodes]:
-    nodes = GrpcNodes(tmp_path_factory.mktemp("grpc"), 1, more={"grpc": {"enabled": True, "calls_max": CALLS_MAX}})
+    more = {"grpc": {"enabled": True, "calls_max": CALLS_MAX}, "access": {"trusted_proxies": [PROXY]}}
+    nodes = GrpcNodes(tmp_path_factory.mktemp("grpc"), 1, more=more)
     with running(nodes):
         yield nodes
         assert nodes.stop("n1") == 0
@@ -193,6 +196,38 @@ def test_a_policy_sees_the_address_of_the_client_and_not_of_the_relay(nodes: Grp
     nodes.grpc("n1", metadata).call("ListObjects", bucket=bucket)
     with from_address("127.0.0.2", nodes.ports["n1"]) as port, status("PERMISSION_DENIED"):
         Client(channel_to(port), metadata).call("ListObjects", bucket=bucket)
+    with from_address(PROXY, nodes.ports["n1"]) as port:
+        Client(channel_to(port), metadata).call("ListObjects", bucket=bucket)
+
+
+def test_an_iam_user_and_its_session_have_the_rights_of_its_policy_until_revoked(nodes: GrpcNodes, bucket: str) -> None:
+    def aws(service: str, key_id: str, secret: str) -> Any:
+        url = f"http://127.0.0.1:{nodes.ports['n1']}"
+        return boto3.client(
+            service, "us-east-1", endpoint_url=url, aws_access_key_id=key_id, aws_secret_access_key=secret
+        )
+
+    def metadata(key: dict[str, str]) -> dict[str, str]:
+        return {"x-access-key": key["AccessKeyId"], "x-secret-key": key["SecretAccessKey"]}
+
+    iam = aws("iam", *credentials("AKIAALICE").values())
+    iam.create_user(UserName="writer")
+    allow = {"Effect": "Allow", "Action": "s3:PutObject", "Resource": f"arn:aws:s3:::{bucket}/*"}
+    policy = json.dumps({"Version": "2012-10-17", "Statement": [allow]})
+    iam.put_user_policy(UserName="writer", PolicyName="write", PolicyDocument=policy)
+    user = metadata(iam.create_access_key(UserName="writer")["AccessKey"])
+    session = aws("sts", *user.values()).get_session_token()["Credentials"]
+    clients = (
+        nodes.grpc("n1", user),
+        nodes.grpc("n1", metadata(session) | {"x-amz-security-token": session["SessionToken"]}),
+    )
+    for client in clients:
+        client.call("PutObject", f"{bucket}/a")
+        with status("PERMISSION_DENIED"):
+            client.call("GetObject", f"{bucket}/a")
+    iam.delete_access_key(UserName="writer", AccessKeyId=user["x-access-key"])
+    with status("PERMISSION_DENIED"):
+        clients[0].call("PutObject", f"{bucket}/a")
 
 
 def test_a_buckets_default_retention_protects_what_grpc_writes(alice: Client, s3: Any) -> None:

@@ -124,6 +124,10 @@ class Gateway:
         request = Request(wanted.method, path, query, encoded, call.request_id)
         request.body, request.source_ip, request.is_tls = wanted.body, call.relay.source_ip, call.relay.is_tls
         request.version = "2"
+        if self._edge.proxies is not None:
+            self._edge.proxies.resolve(request)
+        if request.refusal is not None:
+            raise request.refusal
         return request
 
 
