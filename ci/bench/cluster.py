@@ -1,4 +1,4 @@
-"""Starts the servers that are benchmarked: one node, three nodes, or moto, each in processes of its own."""
+"""Starts the clusters that are benchmarked, in processes of their own. Other people's stores are in stores.py."""
 
 import asyncio
 import contextlib
@@ -11,7 +11,7 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 
 from tracegen.backend.spawning import free_ports
@@ -28,7 +28,10 @@ class Target:
     base: str
     processes: list[subprocess.Popen[bytes]]
     metrics: list[str]
-    headers: dict[str, str] = field(default_factory=dict)
+
+    @property
+    def host(self) -> str:
+        return self.base.split("/")[2]
 
     def cpu_s(self) -> float:
         """CPU seconds used so far, user and system, by all its processes."""
@@ -80,19 +83,6 @@ def amberio(nodes: int, directory: Path, *options: str, trace: bool = False, mor
         time.sleep(0.5)  # until the nodes have connected to each other
         name = f"{nodes} node{'s' if nodes > 1 else ''}{' traced' if trace else ''}"
         yield Target(name, f"{urls[0]}/_/api/v1/blobs", processes, [f"{url}/_metrics" for url in urls])
-
-
-@contextlib.contextmanager
-def moto() -> Iterator[Target]:
-    """Run moto's server, which keeps everything in memory and nothing on disk."""
-    (port,) = free_ports(1)
-    url = f"http://127.0.0.1:{port}"
-    command = [sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", str(port)]
-    with running([command], [f"{url}/moto-api/"]) as processes:
-        urllib.request.urlopen(urllib.request.Request(f"{url}/bench", method="PUT"))
-        # moto requires a signature, but does not verify it
-        credential = "Credential=bench/20260101/us-east-1/s3/aws4_request, SignedHeaders=host, Signature=00"
-        yield Target("moto", f"{url}/bench", processes, [], {"Authorization": f"AWS4-HMAC-SHA256 {credential}"})
 
 
 @contextlib.contextmanager

@@ -1,25 +1,44 @@
-"""Load from wrk. Every request is prepared before the clock starts, so that the client is not the bottleneck."""
+"""S3 load from wrk. Every request is signed before the clock starts, so that the client is not the bottleneck."""
 
+import hashlib
+import hmac
+import http.client
+import os
 import re
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Mapping
-from dataclasses import dataclass
+import time
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
 
-KEYS = 4096
+KEY_ID = "GK" + "0123456789ab" * 2
+SECRET = "0123456789abcdef" * 4
+"""Every store gets this key; Garage prescribes its form."""
+REGION = "us-east-1"
+
 _SCRIPT = """
-local requests, at = {{}}, 0
+local heads, at, body = {}, 0
 function init(args)
-  local body = {body}
-  for i = 1, {keys} do
-    requests[i] = wrk.format("{method}", "{path}/" .. i, {{{headers}}}, body)
-  end
+  for head in io.open(args[1]):read("*a"):gmatch(".-\\r\\n\\r\\n") do heads[#heads + 1] = head end
+  body = io.open(args[2]):read("*a")
 end
 function request()
-  at = at % {keys} + 1
-  return requests[at]
+  at = at + 1
+  -- no two parts of large bodies are alike, or stores that deduplicate would write nothing
+  if #body > 65536 then
+    local pieces = {heads[at % #heads + 1]}
+    for first = 1, #body, 524288 do
+      pieces[#pieces + 1] = string.format("%016d", at)
+      pieces[#pieces + 1] = body:sub(first + 16, first + 524287)
+    end
+    return table.concat(pieces)
+  end
+  return heads[at % #heads + 1] .. (#body > 0 and string.format("%016d", at) .. body:sub(17) or "")
 end
 function done(summary, latency)
   local errors = summary.errors
@@ -28,6 +47,17 @@ function done(summary, latency)
     errors.connect + errors.read + errors.write + errors.status + errors.timeout))
 end
 """
+
+
+@dataclass(frozen=True)
+class Load:
+    """Requests of one kind, which go through `targets` in turn. Queries must be in SigV4's canonical form."""
+
+    method: str
+    targets: Sequence[str]
+    body_bytes: int = 0
+    connections: int = 16
+    headers: dict[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -41,24 +71,73 @@ class Measured:
     errors: int
 
 
-def wrk(
-    method: str, base: str, size_bytes: int, keys: int, connections: int, seconds: int, headers: Mapping[str, str]
-) -> Measured:
-    """`method` on keys 1 to `keys` under `base`, in turn. One thread: the other core is the server's."""
+def wrk(host: str, load: Load, seconds: int) -> Measured:
+    """Put a server at `host:port` under load. One thread: the other cores are the server's."""
     if shutil.which("wrk") is None:
         raise SystemExit("bench: wrk is not installed; install it (Debian: apt-get install wrk) and try again")
-    host, _, path = base.removeprefix("http://").partition("/")
-    body = f'string.rep("x", {size_bytes})' if method == "PUT" else "nil"
-    listed = ", ".join(
-        f'["{name}"] = "{value}"' for name, value in {"Content-Type": "application/octet-stream", **headers}.items()
-    )
     with tempfile.TemporaryDirectory() as directory:
-        script = Path(directory) / "load.lua"
-        script.write_text(_SCRIPT.format(method=method, path=f"/{path}", keys=keys, body=body, headers=listed))
-        command = ["wrk", "-t1", f"-c{connections}", f"-d{seconds}s", "--timeout", "30s", "-s", str(script)]
-        out = subprocess.run([*command, f"http://{host}"], capture_output=True, text=True, check=True).stdout
+        script, heads, body = (Path(directory) / name for name in ("load.lua", "heads", "body"))
+        script.write_text(_SCRIPT)
+        heads.write_bytes(b"".join(_head(host, load, target) for target in load.targets))
+        body.write_bytes(os.urandom(load.body_bytes))
+        command = ["wrk", "-t1", f"-c{load.connections}", f"-d{seconds}s", "--timeout", "30s", "-s", script]
+        out = subprocess.check_output([*command, f"http://{host}", "--", heads, body], text=True)
     found = re.search(r"RESULT (\d+) (\d+) (\d+) (\d+) (\d+)", out)
     if found is None:
         raise SystemExit(f"bench: wrk printed no result:\n{out}")
     requests, micros, p50, p99, errors = map(int, found.groups())
     return Measured(requests, requests / (micros / 1e6), p50 / 1000, p99 / 1000, errors)
+
+
+def send_once(host: str, load: Load) -> Measured:
+    """Send each request exactly once, which wrk cannot do. This client is slower. Any failure ends the benchmark."""
+
+    def send(targets: Sequence[str]) -> list[float]:
+        times_ms = []
+        with closing(http.client.HTTPConnection(host, timeout=60)) as connection:
+            for target in targets:
+                began_s = time.perf_counter()
+                connection.request(load.method, target, os.urandom(load.body_bytes), signed(host, load.method, target))
+                answer = connection.getresponse()
+                text = answer.read()
+                if answer.status >= 300:
+                    raise SystemExit(f"bench: {load.method} {host}{target} got {answer.status}: {text[:300]!r}")
+                times_ms.append(1000 * (time.perf_counter() - began_s))
+        return times_ms
+
+    began_s = time.perf_counter()
+    with ThreadPoolExecutor(load.connections) as threads:
+        shares = [load.targets[first :: load.connections] for first in range(load.connections)]
+        times_ms = sorted(each for share in threads.map(send, shares) for each in share)
+    count = len(times_ms)
+    return Measured(
+        count, count / (time.perf_counter() - began_s), times_ms[count // 2], times_ms[count * 99 // 100], 0
+    )
+
+
+def signed(host: str, method: str, target: str) -> dict[str, str]:
+    """The headers of SigV4 with an unsigned payload. botocore would take longer to sign than stores take to answer."""
+    now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+    headers = {"host": host, "x-amz-content-sha256": "UNSIGNED-PAYLOAD", "x-amz-date": now}
+    path, _, query = target.partition("?")
+    names, scope = ";".join(headers), f"{now[:8]}/{REGION}/s3/aws4_request"
+    request = "\n".join((method, path, query, *map(":".join, headers.items()), "", names, "UNSIGNED-PAYLOAD"))
+    text = f"AWS4-HMAC-SHA256\n{now}\n{scope}\n{hashlib.sha256(request.encode()).hexdigest()}"
+    signature = hmac.digest(_signing_key(scope), text.encode(), "sha256").hex()
+    credential = f"Credential={KEY_ID}/{scope}, SignedHeaders={names}, Signature={signature}"
+    return headers | {"authorization": f"AWS4-HMAC-SHA256 {credential}"}
+
+
+@cache
+def _signing_key(scope: str) -> bytes:
+    key = f"AWS4{SECRET}".encode()
+    for part in scope.split("/"):
+        key = hmac.digest(key, part.encode(), "sha256")
+    return key
+
+
+def _head(host: str, load: Load, target: str) -> bytes:
+    headers = signed(host, load.method, target) | load.headers
+    if load.body_bytes:
+        headers |= {"content-length": str(load.body_bytes), "content-type": "application/octet-stream"}
+    return "\r\n".join((f"{load.method} {target} HTTP/1.1", *map(": ".join, headers.items()), "\r\n")).encode()

@@ -1,93 +1,137 @@
-"""The server's throughput and latency: small and large objects, on one node and three, against moto's server in the
-same run.
+"""S3 throughput and latency on one node and three, beside Ceph RGW, Garage and moto in the same run.
 
-Everything shares this machine's cores: client, nodes, moto. fsync is on. Compare ratios, not absolute numbers.
+`python -m ci.bench.server --help`. Client and servers share this machine's cores, and one store runs at a time. Compare
+ratios, not absolute numbers. A store that is not installed is left out, and the table says so.
 """
 
+import shutil
+import sys
 import tempfile
-from dataclasses import dataclass
+import time
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
+from typing import Annotated
 
-from ci.bench.cluster import Target, amberio, moto
-from ci.bench.load import KEYS, Measured, wrk
+import typer
 
-SMALL_BYTES = 4096
-LARGE_BYTES = 64 * 1024 * 1024
-LARGE_KEYS = 4
-CONNECTIONS = 16
-SECONDS = 6
-WIDTHS = (12, 9, 9, 9, 10, 10, 8)
+from ci.bench import stores
+from ci.bench.cluster import Target
+from ci.bench.load import Load, Measured, send_once, wrk
+
+KIB, MIB = 1024, 1024 * 1024
+STORES = {
+    "one": partial(stores.amberio, nodes=1),
+    "rgw": stores.rgw,
+    "three": partial(stores.amberio, nodes=3),
+    "traced": partial(stores.amberio, nodes=3, trace=True),
+    "garage": stores.garage,
+    "moto": stores.moto,
+}
+PROGRAMS = {"rgw": "radosgw", "garage": "garage"}
+PEER_OF = {"one": "rgw", "three": "garage", "traced": "garage"}
+"""The store with as many replicas."""
+
+
+@dataclass(frozen=True)
+class Case:
+    """A load, and the objects that it needs."""
+
+    name: str
+    load: Load
+    needs: Load | None = None
 
 
 @dataclass(frozen=True)
 class Row:
-    """One line of the table. `cpu_us` is the servers' CPU time per request, `fsync_ms` the mean COMMIT (None: no
-    commits).
-    """
+    """`cpu_us` and `commits` are those of all the store's processes, per request; `peak_mib` is its largest one's."""
 
-    target: str
-    what: str
+    store: str
     measured: Measured
     cpu_us: float
-    fsync_ms: float | None
+    commits: float | None
+    peak_mib: float
 
 
-def main(seconds: int = SECONDS) -> None:
-    """Measure everything and print the tables."""
-    with tempfile.TemporaryDirectory() as directory:
-        room = Path(directory)
-        rows: list[Row] = []
-        with moto() as target:
-            rows += _measure(target, seconds)
-        for nodes, trace in ((1, False), (3, False), (3, True)):
-            with amberio(nodes, room / f"{nodes}{trace}", trace=trace) as target:
-                rows += _measure(target, seconds)
+def keys(folder: str, count: int) -> list[str]:
+    return [f"{stores.BUCKET}/{folder}/{number:06}" for number in range(count)]
+
+
+def cases() -> Iterator[Case]:
+    """Reads come first, so that no store is still busy with what was written."""
+    sizes = {
+        "4 KiB": (4 * KIB, 1000, 16),
+        "64 KiB": (64 * KIB, 200, 16),
+        "1 MiB": (MIB, 32, 8),
+        "64 MiB": (64 * MIB, 2, 1),
+    }
+    written = {
+        name: Load("PUT", keys(str(size), count), size, at_once) for name, (size, count, at_once) in sizes.items()
+    }
+    small, large = written["4 KiB"], written["64 MiB"]
+    for name, load in written.items():
+        yield Case(f"GET {name}", replace(load, method="GET", body_bytes=0), load)
+    yield Case("GET 64 KiB of 64 MiB", Load("GET", large.targets, 0, 4, {"range": "bytes=1048576-1114111"}), large)
+    yield Case("LIST 1,000", Load("GET", [f"{stores.BUCKET}?list-type=2&prefix=4096%2F"], 0, 4), small)
+    yield Case("PUT 4 KiB, new keys", replace(small, targets=keys("new", 40_000)))
+    for name, load in written.items():
+        yield Case(f"PUT {name}", load, load)
+    yield Case("DELETE", replace(small, method="DELETE", body_bytes=0), small)
+
+
+def main(
+    store: Annotated[list[str] | None, typer.Option(help=f"Only these of {', '.join(STORES)}.")] = None,
+    only: Annotated[list[str] | None, typer.Option(help="Only the cases with this in their name.")] = None,
+    seconds: Annotated[int, typer.Option(min=1, help="For each case and store.")] = 3,
+) -> None:
+    """Measure each store, and print a table in Markdown."""
+    wanted = [case for case in cases() if not only or any(word in case.name for word in only)]
+    rows: dict[str, dict[str, Row]] = {case.name: {} for case in wanted}
+    for name in store or STORES:
+        if name in PROGRAMS and shutil.which(PROGRAMS[name]) is None:
+            print(f"Left out: {PROGRAMS[name]} is not installed; try make bench-peers.\n")
+            continue
+        with tempfile.TemporaryDirectory() as home, STORES[name](Path(home)) as target:
+            for case, row in zip(wanted, _rows(target, wanted, seconds), strict=True):
+                rows[case.name][name] = row
+                print(f"{row.store}: {case.name}: {row.measured.per_s:,.1f} a second", file=sys.stderr)
     _print(rows)
 
 
-def _measure(target: Target, seconds: int) -> list[Row]:
-    small = f"{target.base}/small"
-    large = f"{target.base}/large"
-    wrk(
-        "PUT", small, SMALL_BYTES, KEYS, CONNECTIONS, 2, target.headers
-    )  # so that every key exists, and every path has a coordinator
-    return [
-        _one(target, "PUT 4 KiB", "PUT", small, SMALL_BYTES, KEYS, CONNECTIONS, seconds),
-        _one(target, "GET 4 KiB", "GET", small, SMALL_BYTES, KEYS if target.metrics else 500, CONNECTIONS, seconds),
-        _one(target, "PUT 64 MiB", "PUT", large, LARGE_BYTES, LARGE_KEYS, 1, seconds),
-        _one(target, "GET 64 MiB", "GET", large, LARGE_BYTES, 1, 1, seconds),
-    ]
+def measure(target: Target, load: Load, seconds: int) -> Row:
+    """Run one load. Objects can be deleted only once, so that load ends when they are gone."""
+    cpu_s, commits = target.cpu_s(), target.commits()[0]
+    measured = send_once(target.host, load) if load.method == "DELETE" else wrk(target.host, load, seconds)
+    requests = max(measured.requests, 1)
+    cpu_us = (target.cpu_s() - cpu_s) / requests * 1e6
+    each = (target.commits()[0] - commits) / requests if target.metrics else None
+    return Row(target.name, measured, cpu_us, each, target.peak_mib())
 
 
-def _one(
-    target: Target, what: str, method: str, base: str, size_bytes: int, keys: int, connections: int, seconds: int
-) -> Row:
-    cpu_s, (count, sum_s) = target.cpu_s(), target.commits()
-    measured = wrk(method, base, size_bytes, keys, connections, seconds, target.headers)
-    used_s, (count_after, sum_after_s) = target.cpu_s() - cpu_s, target.commits()
-    commits = count_after - count
-    fsync_ms = (sum_after_s - sum_s) / commits * 1000 if commits else None
-    return Row(target.name, what, measured, used_s / max(measured.requests, 1) * 1e6, fsync_ms)
+def _rows(target: Target, wanted: Sequence[Case], seconds: int) -> Iterator[Row]:
+    written: list[Load] = []
+    for case in wanted:
+        if case.needs is not None and case.needs not in written:
+            send_once(target.host, case.needs)
+            written.append(case.needs)
+        time.sleep(0.5)  # for replicas that no quorum has waited for
+        yield measure(target, case.load, seconds)
 
 
-def _print(rows: list[Row]) -> None:
-    peer = {row.what: row.measured.per_s for row in rows if row.target == "moto"}
-    names = ("a second", "x moto", "p50 ms", "p99 ms", "CPU us", "fsync ms", "errors")
-    print(f"{'':28}" + "".join(f"{name:>{width}}" for name, width in zip(names, WIDTHS, strict=True)))
-    for row in rows:
-        measured = row.measured
-        rate = f"{measured.per_s:,.0f}"
-        if "MiB" in row.what:
-            rate = f"{measured.per_s * LARGE_BYTES / 1e6:,.0f} MB"
-        fsync = "-" if row.fsync_ms is None else f"{row.fsync_ms:.2f}"
-        cells = (
-            rate,
-            f"{measured.per_s / peer[row.what]:.1f}",
-            f"{measured.p50_ms:.2f}",
-            f"{measured.p99_ms:.2f}",
-            f"{row.cpu_us:,.0f}",
-            fsync,
-            str(measured.errors),
-        )
-        columns = "".join(f"{cell:>{width}}" for cell, width in zip(cells, WIDTHS, strict=True))
-        print(f"{row.target:16}{row.what:12}{columns}")
+def _print(rows: dict[str, dict[str, Row]]) -> None:
+    print("| request | store | a second | × peer | p50 ms | p99 ms | CPU µs | commits | peak MiB | errors |")
+    print("|---|---|" + "--:|" * 8)
+    for case, by_store in rows.items():
+        for name, row in by_store.items():
+            own, peer = row.measured, by_store.get(PEER_OF.get(name, ""))
+            ratio = f"{own.per_s / peer.measured.per_s:.2f}" if peer and peer.measured.per_s else ""
+            commits = "" if row.commits is None else f"{row.commits:.2f}"
+            print(
+                f"| {case} | {row.store} | {own.per_s:,.1f} | {ratio} | {own.p50_ms:.1f} | {own.p99_ms:.1f} "
+                f"| {row.cpu_us:,.0f} | {commits} | {row.peak_mib:.0f} | {own.errors} |"
+            )
+
+
+if __name__ == "__main__":
+    typer.run(main)
