@@ -78,6 +78,8 @@ class PartRef(msgspec.Struct, frozen=True, array_like=True):
 
 NULL_VERSION: Final = 0
 """The null version, which a write makes or replaces if it does not make a version of its own."""
+WHOLE_OBJECT: Final = -1
+"""In place of a version to delete: the null version, or, if that would expose others, a delete marker in its place."""
 
 
 class Applied(msgspec.Struct, frozen=True, array_like=True):

@@ -95,6 +95,7 @@ OBJECT = {"Bucket": "trips", "Key": "key"}
         ("put_object", OBJECT | {"IfMatch": f'"{hashlib.md5().hexdigest()}"'}, "ask"),
         ("get_object", OBJECT, "ask"),
         ("head_object", OBJECT, "ask"),
+        ("delete_object", OBJECT, "ask"),
         ("list_objects_v2", {"Bucket": "trips"}, "scan"),
     ],
 )

@@ -4,7 +4,7 @@ from impl.access.bucket import Bucket
 from impl.api.node_face import ObjectNode, Written
 from impl.api.versions import no_room
 from impl.errors import InvalidArgument
-from impl.model import NULL_VERSION
+from impl.model import WHOLE_OBJECT
 from impl.protocol.change import Condition
 
 
@@ -17,9 +17,9 @@ async def delete_current(
     the null version would then expose an older one, and nobody asked to destroy those. So the path gets a delete
     marker, as in S3 when versioning is suspended. Raises what `mark` does.
     """
-    if bucket.versioning or await _has_versions(node, path):
+    if bucket.versioning:
         return await mark(node, path, condition=condition, write_id=write_id, versioned=bucket.is_versioned)
-    return await node.delete(path, condition=condition, write_id=write_id)
+    return await node.delete(path, condition=condition, write_id=write_id, version=WHOLE_OBJECT)
 
 
 async def mark(node: ObjectNode, path: str, *, condition: Condition, write_id: str | None, versioned: bool) -> Written:
@@ -33,9 +33,3 @@ async def mark(node: ObjectNode, path: str, *, condition: Condition, write_id: s
         if head is not None and head.marker and (fault := no_room(head, 0, write_id)) is not None:
             raise InvalidArgument(fault)
     return await node.mark(path, condition=condition, write_id=write_id, versioned=versioned)
-
-
-async def _has_versions(node: ObjectNode, path: str) -> bool:
-    """Does the path have versions other than the null version? None can be added while the bucket has no versioning."""
-    head = await node.head(path)
-    return head is not None and any(version.id != NULL_VERSION for version in head.versions)

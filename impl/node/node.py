@@ -29,7 +29,7 @@ from impl.node.request.uploads import BodySource, Uploads, inline, unless_replac
 from impl.node.status import Member, Status
 from impl.node.topology import Topology
 from impl.protocol import events
-from impl.protocol.change import Change, Condition, holds, is_attempt_of
+from impl.protocol.change import Change, Condition, holds, is_attempt_of, resolved
 from impl.protocol.events import Outcome
 from impl.protocol.read_leases import LEASED
 from impl.protocol.retention import NO_LOCK, Clearance, QuorumTime
@@ -358,6 +358,7 @@ class Node:
             await self._tiering.before_change(path, change)
         began_s = self._clock.monotonic_s()
         chosen = await self._coordinator.run(path, change)
+        change = resolved(change, chosen.result.head)
         if chosen.result.lock is not NO_LOCK:
             self._tracer.emit(locks.guard_event(path, change, chosen.result))
             if chosen.result.is_forbidden:

@@ -9,7 +9,17 @@ from zlib import crc32
 
 import msgspec
 
-from impl.model import NULL_VERSION, RECENT_WRITES_MAX, Applied, Attributes, Head, PartRef, Version, head_of
+from impl.model import (
+    NULL_VERSION,
+    RECENT_WRITES_MAX,
+    WHOLE_OBJECT,
+    Applied,
+    Attributes,
+    Head,
+    PartRef,
+    Version,
+    head_of,
+)
 from impl.protocol.events import ConditionKind, Operation, Outcome
 from impl.protocol.retention import NO_CLEARANCE, NO_LOCK, Clearance, Lock, lock_of, may_relock, may_remove
 
@@ -83,8 +93,17 @@ class Result(msgspec.Struct, frozen=True):
     is_forbidden: bool = False
 
 
+def resolved(change: Change, head: Head | None) -> Change:
+    """The delete or mark that a delete of WHOLE_OBJECT is, given the head before or after it; any other as it is."""
+    if change.version != WHOLE_OBJECT:
+        return change
+    has_others = head is not None and any(version != NULL_VERSION for version in head.version_ids)
+    return msgspec.structs.replace(change, operation="mark" if has_others else "delete", version=NULL_VERSION)
+
+
 def apply(change: Change, found: Head | None) -> Result:
     """Apply `change` to the head it found (None: never written)."""
+    change = resolved(change, found)
     if change.operation == "read":
         return Result(found, "unchanged", None)
     earlier = recorded(found, change.write_id)
@@ -123,6 +142,7 @@ class Described(TypedDict):
 
 def described(change: Change, result: Result) -> Described:
     """The trace fields of a change and its result; etag, deleted, versions and generation are those of the new head."""
+    change = resolved(change, result.head)
     if result.is_forbidden:
         change = READ
     return Described(
