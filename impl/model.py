@@ -28,7 +28,7 @@ UPLOAD_PARTS_START: Final = SYSTEM_START + "p/"
 """The prefix of registers that name the parts of an upload, in the slot of its object."""
 
 
-class Ballot(msgspec.Struct, frozen=True, order=True, array_like=True):
+class Ballot(msgspec.Struct, frozen=True, order=True, array_like=True, gc=False):
     """A proposal number: ordered by round, then by node id; no two proposals of a register share one.
 
     Round 0 is special: `Ballot(0, "")` means none, `Ballot(0, node)` is the claim of the register's preferred node.
@@ -69,7 +69,7 @@ def with_attribute(attributes: Attributes, name: str, value: str) -> Attributes:
     return (*others, (name, value)) if value else others
 
 
-class PartRef(msgspec.Struct, frozen=True, array_like=True):
+class PartRef(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """One content-addressed piece of a body: lower-case hex SHA-256 and length."""
 
     digest: str
@@ -82,7 +82,7 @@ WHOLE_OBJECT: Final = -1
 """In place of a version to delete: the null version, or, if that would expose others, a delete marker in its place."""
 
 
-class Applied(msgspec.Struct, frozen=True, array_like=True):
+class Applied(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """What a write did to the register, by write id: kept in the head, so that a retry returns the first outcome.
 
     `version` is the version that it made, removed or amended, and `marker` is whether that is a delete marker.
@@ -99,7 +99,7 @@ class Applied(msgspec.Struct, frozen=True, array_like=True):
     content_type_crc32: int = 0
 
 
-class Version(msgspec.Struct, frozen=True, array_like=True):
+class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """One version of a path: `id` is the generation that made it, or NULL_VERSION. A delete marker has no body."""
 
     id: int
@@ -114,7 +114,7 @@ class Version(msgspec.Struct, frozen=True, array_like=True):
     is_imported: bool = False
 
 
-class Head(msgspec.Struct, frozen=True, array_like=True):
+class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The current metadata record of a path, the value that the register agrees on. Spec: Heads.tla.
 
     A body up to INLINE_BODY_BYTES_MAX is in `body`; a larger one is named by `parts`, in order. `recent` holds the last
@@ -174,7 +174,7 @@ class Head(msgspec.Struct, frozen=True, array_like=True):
     @property
     def version_ids(self) -> tuple[int, ...]:
         """The ids of all versions, in the same order."""
-        older = tuple(version.id for version in self.older)
+        older = tuple(version.id for version in self.older) if self.older else ()
         return older if self.deleted and not self.marker else (*older, self.version)
 
     def at(self, version_id: int) -> "Head | None":
@@ -249,7 +249,7 @@ class SetAside(msgspec.Struct, frozen=True, array_like=True):
     is_dropped: bool = False
 
 
-class Register(msgspec.Struct, frozen=True, array_like=True):
+class Register(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """An acceptor's durable state for one path.
 
     `head` is None while nothing was ever written. `accepted` may still be set, as a read can have had that agreed on.
@@ -280,7 +280,7 @@ class Register(msgspec.Struct, frozen=True, array_like=True):
     @property
     def is_tombstone(self) -> bool:
         """Is a deletion accepted here, or the absence that a read of a path that was never written got accepted?"""
-        return bool(self.accepted) and (self.head is None or not self.head.versions)
+        return bool(self.accepted) and (self.head is None or not self.head.version_ids)
 
     def waits_for_archive(self, is_tiered: bool) -> bool:
         """Is there a head that should be archived, but is not known to be?

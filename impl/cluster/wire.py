@@ -69,7 +69,8 @@ class Scan(msgspec.Struct, frozen=True, array_like=True):
     """Request up to `limit` registers of paths that start with `prefix` and follow `after`.
 
     `with_older` includes older versions. Without `with_tombstones`, deletions that are known to be on a write quorum
-    are left out, and of the others only the ballots are returned.
+    are left out, and of the others only the ballots are returned. Without `with_heads`, ballots are enough for objects,
+    too.
     """
 
     prefix: str
@@ -77,6 +78,7 @@ class Scan(msgspec.Struct, frozen=True, array_like=True):
     limit: int
     with_older: bool
     with_tombstones: bool = True
+    with_heads: bool = True
 
 
 class At(msgspec.Struct, frozen=True, array_like=True):

@@ -289,11 +289,17 @@ class Disks(Collector):
     # -- operations on all disks
 
     async def scan(
-        self, prefix: str, after: str | None, limit: int, with_older: bool = False, with_tombstones: bool = True
+        self,
+        prefix: str,
+        after: str | None,
+        limit: int,
+        with_older: bool = False,
+        with_tombstones: bool = True,
+        with_heads: bool = True,
     ) -> Rows:
         """Rows of all disks, merged. Fails if one disk fails, as a list that left out its paths would be wrong."""
         pages = await asyncio.gather(
-            *(store.scan(prefix, after, limit, with_older, with_tombstones) for store in self._all)
+            *(store.scan(prefix, after, limit, with_older, with_tombstones, with_heads) for store in self._all)
         )
         return merged(pages, limit)
 

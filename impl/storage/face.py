@@ -84,11 +84,18 @@ class Lists(Protocol):
         ...
 
     async def scan(
-        self, prefix: str, after: str | None, limit: int, with_older: bool = False, with_tombstones: bool = True
+        self,
+        prefix: str,
+        after: str | None,
+        limit: int,
+        with_older: bool = False,
+        with_tombstones: bool = True,
+        with_heads: bool = True,
     ) -> Rows:
         """Registers without bodies, of paths that start with `prefix` and follow `after`.
 
         Without `with_tombstones`, only the ballots of those deletions are included that may not be on a write quorum.
+        Registers may then lack all but the accepted ballot and head; without `with_heads`, the head, too.
         """
         ...
 

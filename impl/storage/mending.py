@@ -93,6 +93,7 @@ class _Table:
         columns = [(column, kind) for _, column, kind, *_ in source.execute(f"PRAGMA table_info({name})")]
         read = ", ".join(f"CAST({column} AS BLOB)" if kind == "TEXT" else column for column, kind in columns)
         written = ", ".join("CAST(? AS TEXT)" if kind == "TEXT" else "?" for _, kind in columns)
+        self._width = len(columns)
         self._select = f"SELECT {read} FROM {name}"
         self._insert = f"INSERT INTO {name} VALUES ({written})"
 
@@ -111,7 +112,7 @@ class _Table:
                 if not pages.is_damage(error):
                     raise
                 name = path.decode()
-                row = lost_row(path, slot_of(name))
+                row = lost_row(path, slot_of(name))[: self._width]  # older formats have fewer columns
                 yield name
             self._copy.execute(self._insert, row)
 

@@ -120,6 +120,24 @@ CREATE INDEX agreed ON registers (path) WHERE tombstone = 2;
 """
 
 
+# Without rowids, whole rows are the keys of a B-tree, and SQLite reads a body for each comparison on the way to a path.
+_ROWIDS: Final = """
+ALTER TABLE registers RENAME TO by_path;
+CREATE TABLE registers (
+    path TEXT PRIMARY KEY NOT NULL, slot INTEGER NOT NULL,
+    promised_round INTEGER NOT NULL, promised_node TEXT NOT NULL,
+    accepted_round INTEGER NOT NULL, accepted_node TEXT NOT NULL,
+    archived INTEGER NOT NULL, is_settled INTEGER NOT NULL,
+    unshipped_since_ms INTEGER, unshipped_bytes INTEGER, -- NULL: there is nothing to ship
+    set_aside BLOB, deletion INTEGER NOT NULL,
+    path_checksum BLOB NOT NULL, checksum BLOB NOT NULL, body_checksum BLOB, entry_checksum BLOB,
+    head BLOB, body BLOB
+);
+DROP INDEX objects;
+"""
+_OBJECTS: Final = "CREATE INDEX objects ON registers (path, deletion, accepted_round, accepted_node) WHERE deletion = 0"
+
+
 def _registers_only(connection: apsw.Connection) -> None:
     connection.execute(_REGISTERS)
 
@@ -168,6 +186,14 @@ def _with_delete_markers(connection: apsw.Connection) -> None:
     connection.execute(_LISTS)
 
 
+def _with_rowids(connection: apsw.Connection) -> None:
+    others = "SELECT sql FROM sqlite_master WHERE type = 'index' AND tbl_name = 'registers' AND name <> 'objects'"
+    indexes = [sql for (sql,) in connection.execute(others)]
+    connection.execute(_ROWIDS)
+    rows.add_entry_checksums(connection)
+    connection.execute(";".join(("DROP TABLE by_path", *indexes, _OBJECTS)))
+
+
 FORMATS: Final[tuple[Step, ...]] = (
     _registers_only,
     _with_tiering_and_disks,
@@ -178,6 +204,7 @@ FORMATS: Final[tuple[Step, ...]] = (
     _with_every_path_twice,
     _with_checked_pages,
     _with_delete_markers,
+    _with_rowids,
 )
 """Each step makes the next format from the one before, starting with an empty file; within the caller's transaction."""
 FORMAT: Final = len(FORMATS)

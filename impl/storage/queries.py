@@ -34,13 +34,21 @@ class Queries(OpenedDisk):
     _mending: asyncio.Future[None] | None = None
 
     async def scan(
-        self, prefix: str, after: str | None, limit: int, with_older: bool = False, with_tombstones: bool = True
+        self,
+        prefix: str,
+        after: str | None,
+        limit: int,
+        with_older: bool = False,
+        with_tombstones: bool = True,
+        with_heads: bool = True,
     ) -> Rows:
         bytes_max, may_skip = self.scan_bytes_max, self.is_only_copy
 
         def query(connection: apsw.Connection) -> Rows:
             with connection:  # one snapshot for both
-                rows = scans.scan(connection, prefix, after, limit, with_older, with_tombstones, bytes_max, may_skip)
+                rows = scans.scan(
+                    connection, prefix, after, limit, with_older, with_tombstones, bytes_max, may_skip, with_heads
+                )
                 last = database.last_event(connection)
             return rows if may_skip else msgspec.structs.replace(rows, as_of=((self.disk, last),))
 

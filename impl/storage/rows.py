@@ -1,8 +1,8 @@
 """Registers as rows of the table `registers`, each with its own checksums.
 
-A row has a checksum of its path, one of all columns but the body, and one of the body, so that a list can verify rows
-without reading bodies. Every load verifies the row. A register whose row has changed is lost to this node, which must
-not vote on what is left of it: spec/tla/Healing.tla, Rejoin.
+A row has a checksum of its path, one of all columns but the body, one of the body, and one of just what lists show
+(entries.py). Every load verifies what it uses. A register whose row has changed is lost to this node, which must not
+vote on what is left of it: spec/tla/Healing.tla, Rejoin.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -16,7 +16,7 @@ from impl.model import Ballot, Head, Register, SetAside
 
 Row = tuple[Any, ...]
 """The columns of a register in the order of the table (migrate.py)."""
-_PLACES: Final = [f"?{number}" for number in range(1, 18)]
+_PLACES: Final = [f"?{number}" for number in range(1, 19)]
 _KEPT_MARK: Final = (
     "(SELECT deletion FROM registers WHERE ?12 > 0 AND path = ?1 AND accepted_round = ?5 AND accepted_node = ?6 "
     "AND deletion = ?12 + 2)"
@@ -27,7 +27,7 @@ PUT: Final = (
 )
 """Insert or replace a row. A deletion known to be on a write quorum keeps that mark until another ballot is accepted.
 """
-_PUT_ANEW: Final = f"INSERT OR REPLACE INTO registers VALUES ({', '.join(_PLACES)})"
+_PUT_ANEW: Final = f"INSERT OR REPLACE INTO registers VALUES ({', '.join(_PLACES[:17])})"  # in format 6
 PLAIN: Final = (
     "slot, promised_round, CAST(promised_node AS BLOB), accepted_round, CAST(accepted_node AS BLOB), "
     "archived, is_settled, unshipped_since_ms, unshipped_bytes, set_aside"
@@ -108,7 +108,7 @@ def row_of(path: str, slot: int, register: Register, is_tiered: bool = False) ->
         path, slot, promised.round, promised.node, accepted.round, accepted.node,
         register.archived, register.is_settled, since_ms, size_bytes,
         set_aside, deletion_of(register),
-        _hash(name), checksum, body_checksum, encoded, body,
+        _hash(name), checksum, body_checksum, entry_checksum(path, accepted, encoded), encoded, body,
     )  # fmt: skip
 
 
@@ -117,6 +117,11 @@ def deletion_of(register: Register) -> int:
     if register.is_tombstone:
         return TOMBSTONE
     return MARKER if register.accepted and register.head is not None and register.head.marker else 0
+
+
+def entry_checksum(path: str, accepted: Ballot, head: bytes | None) -> bytes:
+    """The checksum of a path, the ballot accepted there, and the encoded head."""
+    return _hash(_encode((path, accepted)) + (head or _encode(None)))
 
 
 def _checksum(*columns: object) -> bytes:
@@ -181,7 +186,7 @@ def whole(row: Sequence[Any]) -> tuple[str, Register]:
 
 def lost_row(path: bytes, slot: int) -> Row:
     """A placeholder for a register of which only the path is known; it fails verification whenever it is loaded."""
-    return path, slot, 0, b"", 0, b"", 0, 0, None, None, None, 0, _hash(path), b"", None, None, None
+    return path, slot, 0, b"", 0, b"", 0, 0, None, None, None, 0, _hash(path), b"", None, None, None, None
 
 
 def _rotten(row: Sequence[Any]) -> RottenRow:
@@ -258,4 +263,21 @@ def mark_deletions(connection: apsw.Connection) -> None:
     connection.create_scalar_function("kind_of", kind_of, 1, deterministic=True)
     connection.execute(
         "UPDATE registers SET deletion = kind_of(head) WHERE deletion = 0 AND accepted_node <> '' AND kind_of(head) > 0"
+    )
+
+
+def add_entry_checksums(connection: apsw.Connection) -> None:
+    """Copy the table `by_path` of format 9; within the caller's transaction. Rotten rows get no new checksum."""
+
+    def checksum_of(*row: Any) -> bytes | None:
+        try:
+            path, register = unbodied(row, with_older=False)
+        except RottenRows:
+            return None
+        return entry_checksum(path, register.accepted, row[4])
+
+    connection.create_scalar_function("checksum_of", checksum_of, deterministic=True)
+    *before, _, _ = (name for _, name, *_ in connection.execute("PRAGMA table_info(by_path)"))
+    connection.execute(
+        f"INSERT INTO registers SELECT {', '.join(before)}, checksum_of({WITHOUT_BODY}), head, body FROM by_path"
     )

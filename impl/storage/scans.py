@@ -4,19 +4,24 @@ A bucket may have many more deleted paths than objects, so lists read objects th
 that are known to be on a write quorum are skipped; for the others there is only the ballot. Blocking; for threads only.
 """
 
+from bisect import bisect_right
 from collections.abc import Iterable, Sequence
+from itertools import chain
+from operator import itemgetter
 from typing import Final
 
 import apsw
 import msgspec
 
 from impl.model import Ballot, Register, Rows
+from impl.storage import entries
 from impl.storage.rows import AGREED, MARKER, TOMBSTONE, WITHOUT_BODY, RottenRow, RottenRows, unbodied
 
 SCAN_BYTES_MAX: Final = 8 * 1024 * 1024
 """The most bytes of encoded heads that one scan returns."""
 DELETIONS_MAX: Final = 10_000
 """The most deletions in one scan that are not known to be on a write quorum; so many exist only after an outage."""
+_PATH: Final = itemgetter(0)
 _FRESH: Final = f"{TOMBSTONE}, {MARKER}"
 
 
@@ -40,12 +45,14 @@ def scan(
     with_tombstones: bool = True,
     bytes_max: int = SCAN_BYTES_MAX,
     may_skip: bool = False,
+    with_heads: bool = True,
 ) -> Rows:
     """Registers without bodies whose path starts with `prefix` and follows `after`, in byte order of paths.
 
     The result ends early when its heads reach `bytes_max`. Older versions are included if `with_older`. Without
     `with_tombstones`, deletions are skipped, or listed in `Rows.deletions`; but with `with_older`, paths whose current
-    version is a delete marker are included like any other.
+    version is a delete marker are included like any other. Of these registers, only the accepted ballot and head are
+    certain to be there, and without `with_heads` only the ballot.
 
     Raises RottenRows, as a page without a register states that there is none; unless `may_skip`.
     """
@@ -54,7 +61,7 @@ def scan(
     if with_tombstones:
         return _rows(connection, bounds)
     with connection:  # one snapshot for all queries
-        pages = [_rows(connection, bounds, "INDEXED BY objects", "deletion = 0")]
+        pages = [_objects(connection, bounds, with_heads)]
         if with_older:
             markers = f"deletion IN ({MARKER}, {AGREED[MARKER]})"
             pages.append(_rows(connection, bounds, "INDEXED BY markers", markers))
@@ -63,6 +70,24 @@ def scan(
         kind = f"= {TOMBSTONE}" if with_older else "> 0"
         deletions = _deletions(connection, bounds, until, kind)
     return merged([found, deletions], limit)
+
+
+def _objects(connection: apsw.Connection, bounds: _Bounds, with_heads: bool) -> Rows:
+    rows = f"FROM registers INDEXED BY objects WHERE deletion = 0 AND {bounds.where} ORDER BY path LIMIT ?"
+    read = entries.with_heads if with_heads else entries.without_heads
+    fits = bounds.limit * entries.HEAD_BYTES_MAX <= bounds.bytes_max
+    found = read(connection, rows, (*bounds.arguments, bounds.limit)) if fits else None
+    if found is None:
+        return _rows(connection, bounds, "INDEXED BY objects", "deletion = 0")
+    if not bounds.with_older and any(register.head and register.head.older for _, register in found):
+        found = [(path, _without_older(register)) for path, register in found]
+    return Rows(found, len(found) >= bounds.limit)
+
+
+def _without_older(register: Register) -> Register:
+    if register.head is None or not register.head.older:
+        return register
+    return msgspec.structs.replace(register, head=msgspec.structs.replace(register.head, older=()))
 
 
 def _rows(connection: apsw.Connection, bounds: _Bounds, index: str = "", only: str = "TRUE") -> Rows:
@@ -80,9 +105,7 @@ def _rows(connection: apsw.Connection, bounds: _Bounds, index: str = "", only: s
         except RottenRows as error:
             rotten.extend(error.rows)
             continue
-        if register.head is not None and register.head.older and not bounds.with_older:
-            register = msgspec.structs.replace(register, head=msgspec.structs.replace(register.head, older=()))
-        found.append((path, register))
+        found.append((path, register if bounds.with_older else _without_older(register)))
         size_bytes += len(row[4] or b"")
         if is_full := size_bytes >= bounds.bytes_max or len(found) >= bounds.limit:
             break
@@ -113,7 +136,7 @@ def merged(pages: Sequence[Rows], limit: int) -> Rows:
     """
     ends = [page.end for page in pages if page.has_more]
     as_of = tuple(commit for page in pages for commit in page.as_of)
-    registers = sorted((row for page in pages for row in page.registers), key=lambda row: row[0])
+    registers = sorted(chain.from_iterable(page.registers for page in pages), key=_PATH)
     deletions = sorted((row for page in pages for row in page.deletions), key=lambda row: row[0])
     if len(registers) > limit:
         registers = registers[:limit]
@@ -122,7 +145,7 @@ def merged(pages: Sequence[Rows], limit: int) -> Rows:
         return Rows(registers, has_more=False, deletions=deletions, as_of=as_of)
     until = min(ends)
     return Rows(
-        [row for row in registers if row[0] <= until],
+        registers[: bisect_right(registers, until, key=_PATH)],
         has_more=True,
         deletions=[row for row in deletions if row[0] <= until],
         as_of=as_of,

@@ -59,6 +59,12 @@ MayOmit(counted) ==
     /\ \/ \A r \in group.replicas : shown[r] \in {Nothing, NotAsked}
        \/ \E b \in DOMAIN proposed : Deleted(proposed[b].head) /\ \A r \in counted : shown[r] = b
 
+(* The list may have the head of b.  Replicas need only show ballots for that: a ballot *)
+(* has one head, which the node that was asked takes from any of them, mostly its own.  *)
+MayList(b, counted) ==
+    /\ Cardinality(counted) >= Max(ReadQuorum, group.writeQuorum)
+    /\ \A n \in counted : shown[n] = b
+
 -----------------------------------------------------------------------------
 ListsNext ==
     \/ HealingNext /\ UNCHANGED listVars

@@ -48,6 +48,12 @@ OmittedIsDeleted ==
     (\E counted \in SUBSET Replicas : MayOmit(counted)) => \E b \in DOMAIN proposed :
         Chosen(b) /\ Deleted(proposed[b].head) /\ proposed[b].head.generation >= listStart
 
+(* What a list has is chosen, and as new as anything that a client had seen before it began. *)
+ListedIsChosen ==
+    \A b \in DOMAIN proposed : (\E counted \in SUBSET Replicas : MayList(b, counted)) =>
+        Chosen(b) /\ proposed[b].head.generation >= listStart
+
+THEOREM AListHasOnlyWhatIsChosen == ListSpec => []ListedIsChosen
 THEOREM AListOmitsOnlyWhatIsDeleted ==
     ListSpec => [](Agreement /\ AcknowledgedIsChosen /\ OmittedIsDeleted)
 =============================================================================

@@ -46,6 +46,7 @@ SHOWN_BY: Final = {
     "lease-not-recalled": "leases-recalled",
     "lease-recalled-once": "leases-recalled",
     "link-lost-while-sending": "transfers-broken-off",
+    "list-compares-paths-only": "lists-beside-missed-writes",
     "list-counts-deletion-twice": "deletes-on-one-replica",
     "list-needs-all-but-one": "rack-lost",
     "lone-marker-not-listed": "deletes-on-one-replica",

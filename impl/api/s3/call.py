@@ -3,9 +3,9 @@
 import hashlib
 from collections.abc import Iterator
 from contextlib import contextmanager
-from email.utils import formatdate
 from typing import Final
 from urllib.parse import unquote_to_bytes
+from wsgiref.handlers import format_date_time
 
 import msgspec
 
@@ -208,7 +208,7 @@ def owner_of(account: str) -> Owner:
 
 def http_time(at_ms: int) -> str:
     """Milliseconds since the epoch as an HTTP date."""
-    return formatdate(at_ms // 1000, usegmt=True)
+    return format_date_time(at_ms // 1000)
 
 
 def refusal_of_condition(condition: Condition) -> str:

@@ -205,9 +205,13 @@ def refuse_if_behind(store: Lists) -> None:
 async def answer_scan(store: Lists, tracer: Tracer, scan: wire.Scan) -> Rows:
     """This node's part of a list, for itself or another node; raises NotReady (spec/tla/Lists.tla, Show)."""
     refuse_if_behind(store)
-    rows = await store.scan(scan.prefix, scan.after, scan.limit, scan.with_older, scan.with_tombstones)
+    rows = await store.scan(scan.prefix, scan.after, scan.limit, scan.with_older, scan.with_tombstones, scan.with_heads)
     if tracer.enabled and rows.as_of:
-        shown = [(path, found.accepted) for path, found in rows.registers if found.accepted and not found.is_tombstone]
+        shown = [
+            (path, found.accepted)
+            for path, found in rows.registers
+            if found.accepted.node and not (scan.with_tombstones and found.is_tombstone)
+        ]
         event = tracer.emit(
             events.Scan(
                 prefix=scan.prefix,

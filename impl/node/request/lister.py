@@ -3,6 +3,9 @@
 A path is listed as a quorum of its replicas reports it. If they disagree, it is read like any other path. So a list
 shows every write acknowledged before it began. A page is traced as it was answered (`node.py`).
 
+A node that holds every slot reads the heads from its own disk, and asks the others only for ballots: one ballot has one
+head. A digest of the page would be shorter, but one concurrent write would spoil it for all paths.
+
 A bucket may have many more deleted paths than objects. An index skips deletions that are known to be on a write quorum
 (`deletions.py`). Of other deletions, replicas report only the ballots, and one that a quorum reports alike is chosen.
 If a replica does not report a path that others do, it has a deletion or nothing there, and is asked which. If nobody
@@ -10,8 +13,10 @@ reports a path, nothing but a deletion can have been chosen: some node that answ
 """
 
 import asyncio
+from bisect import bisect_right
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
+from itertools import chain
 from typing import Final
 
 import msgspec
@@ -33,6 +38,8 @@ _SYSTEM_END = SYSTEM_START + "\U0010ffff"
 """Above all system paths, and below all other paths that are above one of them."""
 READS_AT_ONCE_MAX = 32
 """How many disagreements of a page are settled by concurrent reads; if there are more, all nodes are asked first."""
+OWN_DISK_S: Final = 0.5
+"""How long to wait for this node's own heads once a quorum of others has answered."""
 SCAN_LIMIT_MAX: Final = 1001
 """The largest limit of later scans for one page, if the first did not find enough."""
 
@@ -52,7 +59,8 @@ class _Answer(msgspec.Struct, frozen=True):
     """One node's rows of the range; `until` is its last path if there may be more, else None.
 
     If it `is_complete`, the node has no row for a path that is not reported; otherwise it may also have a deletion
-    there. `deletions` includes those that may not be chosen.
+    there. `deletions` includes those that may not be chosen. `ballots` has what is accepted at each reported path, even
+    if `registers` lacks it, as the node was not asked for heads.
     """
 
     registers: dict[str, Register]
@@ -60,6 +68,7 @@ class _Answer(msgspec.Struct, frozen=True):
     until: bytes | None
     is_complete: bool
     event: str = ""
+    ballots: dict[str, Ballot] = {}
 
 
 class Lister:
@@ -78,6 +87,7 @@ class Lister:
         self._node_id = topology.node_id
         self._nodes = tuple(topology.nodes)
         self._replica_sets = {frozenset(group.nodes) for group in topology.groups}
+        self._holds_all = len(topology.slots) == len(topology.groups)
         self._locate = topology.locate
         self._store = store
         self._peers = peers
@@ -109,11 +119,12 @@ class Lister:
             scan_limit = max(scan_limit, min(4 * scan_limit, SCAN_LIMIT_MAX))
             horizon = min((answer.until for answer in answers.values() if answer.until is not None), default=None)
             deleted = await self._take_deletions(answers, horizon)
-            reported = {path for answer in answers.values() for path in answer.registers}
-            paths = sorted(reported - deleted, key=str.encode)
+            # dictionaries keep the order, which makes sorting cheap; that of code points is that of UTF-8 bytes
+            reported = dict.fromkeys(chain.from_iterable((*each.ballots, *each.registers) for each in answers.values()))
+            paths = sorted(reported.keys() - deleted if deleted else reported)
             if horizon is not None:
-                paths = [path for path in paths if path.encode() <= horizon]
-            if not with_system:
+                paths = paths[: bisect_right(paths, horizon.decode())]
+            if not prefix:
                 paths = [path for path in paths if not path.startswith(SYSTEM_START)]
             settled = await self._settle(paths, answers)
             if epoch != self._reply_epoch:
@@ -137,7 +148,12 @@ class Lister:
 
     async def _scan(self, scan: wire.Scan) -> dict[str, _Answer]:
         """The rows of enough nodes to include both quorums of every slot."""
-        scans = {asyncio.create_task(self._scan_at(node, scan)): node for node in self._nodes}
+        brief = msgspec.structs.replace(scan, with_heads=scan.with_tombstones or not self._holds_all)
+        own = asyncio.create_task(self._scan_at(self._node_id, scan))
+        scans = [
+            own,
+            *(asyncio.create_task(self._scan_at(node, brief)) for node in self._nodes if node != self._node_id),
+        ]
         answers: dict[str, _Answer] = {}
         reasons: list[str] = []
         try:
@@ -148,11 +164,17 @@ class Lister:
                     continue
                 answers[node] = outcome
                 if self._suffices(answers):
-                    return answers
+                    return answers if brief.with_heads or self._node_id in answers else answers | await self._late(own)
         finally:
             for task in scans:
                 task.cancel()
         raise NoQuorum(f"only {', '.join(answers) or 'none'} of the nodes answered the list: {'; '.join(reasons)}")
+
+    async def _late(self, own: asyncio.Task[tuple[str, _Answer | AmberioError]]) -> dict[str, _Answer]:
+        """This node's own answer, unless its disk fails or hangs. Then the others are asked for their heads."""
+        await asyncio.wait((own,), timeout=OWN_DISK_S)
+        answer = own.result()[1] if own.done() else None
+        return {self._node_id: answer} if isinstance(answer, _Answer) else {}
 
     async def _scan_at(self, node: str, scan: wire.Scan) -> tuple[str, _Answer | AmberioError]:
         try:
@@ -163,7 +185,9 @@ class Lister:
         except AmberioError as error:
             return node, error
         until = rows.end.encode() if rows.has_more else None
-        return node, _Answer(dict(rows.registers), rows.deletions, until, scan.with_tombstones, rows.event)
+        ballots = {path: register.accepted for path, register in rows.registers}
+        registers = dict(rows.registers) if scan.with_heads else {}
+        return node, _Answer(registers, rows.deletions, until, scan.with_tombstones, rows.event, ballots)
 
     def _suffices(self, answers: dict[str, _Answer]) -> bool:
         """Has a quorum of every replica set answered? Many nodes may be missing, if they share none: a whole rack."""
@@ -211,8 +235,8 @@ class Lister:
         return [deletion for deletion in deletions if deletion[0] not in without]
 
     async def _settle(self, paths: list[str], answers: dict[str, _Answer]) -> list[tuple[str, Head | None]]:
-        heads: dict[str, Head | None] = {}
-        unsettled = self._agree(paths, answers, heads)
+        heads = _alike(answers.values(), self._quorum)
+        unsettled = self._agree([path for path in paths if path not in heads], answers, heads)
         if unsettled:
             nodes = answers if len(unsettled) <= READS_AT_ONCE_MAX else self._nodes
             await self._fill_in(unsettled, answers, nodes)
@@ -260,6 +284,22 @@ class Lister:
             return await self._peers.at(node, paths, self._timing.step_s)
         except AmberioError:
             return Rows([], has_more=True)
+
+
+def _alike(answers: Collection[_Answer], quorum: int) -> dict[str, Head | None]:
+    """The objects that a quorum reports at one ballot, if an answer has their heads (spec: MayList).
+
+    Only replicas of a path have a row for it. This is what `_agreed` would find, at a fraction of its cost.
+    """
+    first = max(answers, key=lambda answer: len(answer.registers))
+    found: Iterable[tuple[str, Register]]
+    if sum(each.ballots == first.ballots for each in answers) >= quorum:
+        found = first.registers.items()
+    else:
+        votes = Counter(chain.from_iterable(answer.ballots.items() for answer in answers))
+        rows = chain.from_iterable(answer.registers.items() for answer in answers)
+        found = ((path, register) for path, register in rows if votes[path, register.accepted] >= quorum)
+    return {path: register.head for path, register in found if register.head and not register.head.deleted}
 
 
 def _agreed(group: ReplicaSet, path: str, answers: dict[str, _Answer]) -> tuple[bool, Head | None]:

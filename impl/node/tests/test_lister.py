@@ -29,7 +29,15 @@ class OneStore:
     def __init__(self, paths: Sequence[str]) -> None:
         self._paths = sorted(set(paths), key=str.encode)
 
-    async def scan(self, prefix: str, after: str | None, limit: int, with_older: bool, with_tombstones: bool) -> Rows:
+    async def scan(
+        self,
+        prefix: str,
+        after: str | None,
+        limit: int,
+        with_older: bool,
+        with_tombstones: bool,
+        with_heads: bool = True,
+    ) -> Rows:
         register = Register(Ballot(1, NODE), Ballot(1, NODE), HEAD)
         found = [
             path

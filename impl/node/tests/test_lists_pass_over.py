@@ -62,11 +62,14 @@ class Store:
         self.rows = {f"{at:04}": path.held[number] for at, path in enumerate(of) if path.held[number].accepted}
         self.agreed: set[str] = set()
 
-    async def scan(self, prefix: str, after: str | None, limit: int, with_older: bool, with_tombstones: bool) -> Rows:
+    async def scan(
+        self, prefix: str, after: str | None, limit: int, with_older: bool, with_tombstones: bool, with_heads: bool
+    ) -> Rows:
         """Scan as scans.py does."""
         left = [row for row in sorted(self.rows.items()) if row[0] > (after or "") and row[0] not in self.agreed]
         found = [row for row in left if with_tombstones or not row[1].is_tombstone]
         has_more, found = len(found) >= limit, found[:limit]
+        found = found if with_heads else [(path, Register(row.accepted, row.accepted)) for path, row in found]
         deletions = [(path, row.accepted) for path, row in left if row.is_tombstone and not with_tombstones]
         return Rows(found, has_more, [row for row in deletions if not has_more or row[0] <= found[-1][0]])
 

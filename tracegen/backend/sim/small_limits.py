@@ -69,6 +69,7 @@ SMALL: Final[Mapping[str, Mapping[str, tuple[int, ...]]]] = {
     "impl.node.upkeep.tombstone_collector": {"PAGE": _PAGE, "COLLECTS_AT_ONCE_MAX": _AT_ONCE, "WATCHED_MAX": (8,)},
     "impl.storage.commits": {"GROUP_JOBS_MAX": _AT_ONCE, "QUEUE_JOBS_MAX": (12,)},
     "impl.storage.database": {"PROMISED_BLOCK": (1, 8)},
+    "impl.storage.entries": {"HEAD_BYTES_MAX": (400,)},
     "impl.storage.registers": {"READS_MAX": (20,)},  # above REJOINS_AT_ONCE_MAX, or a node refuses its own recovery
     "impl.storage.rows": {"LONG_HEAD_BYTES": (200,)},
     "impl.storage.scans": {"DELETIONS_MAX": _PAGE, "SCAN_BYTES_MAX": (4 * SHORT_SCAN_BYTES,)},

@@ -85,6 +85,8 @@ async def list_keys(source: Source[T], *, prefix: str, delimiter: str, marker: s
     groups: list[str] = []
     if max_keys == 0:
         return Keys(items, groups, None)
+    if not delimiter:
+        return await _flat(source, prefix, marker or None, max_keys)
     last = ""
     async with aclosing(_entries(source, prefix, delimiter, marker, max_keys + 1)) as entries:
         async for entry in entries:
@@ -96,6 +98,17 @@ async def list_keys(source: Source[T], *, prefix: str, delimiter: str, marker: s
                 items.append((entry.name, entry.value[0]))
             last = entry.name
     return Keys(items, groups, None)
+
+
+async def _flat(source: Source[T], prefix: str, after: str | None, max_keys: int) -> Keys[T]:
+    """Without a delimiter, no key needs a look of its own."""
+    items: list[tuple[str, T]] = []
+    while len(items) <= max_keys:
+        page = await source(prefix, after, max_keys + 1 - len(items))
+        items += page.items
+        if (after := page.next_after) is None:
+            break
+    return Keys(items[:max_keys], [], items[max_keys - 1][0] if len(items) > max_keys else None)
 
 
 async def list_versions(

@@ -172,16 +172,16 @@ def _entries(items: Sequence[tuple[str, Head]], who: shapes.Owner | None) -> lis
 
 
 def _entry(key: str, head: Head, who: shapes.Owner | None) -> shapes.ObjectEntry:
-    checksum = metadata.checksum_in(head.attributes) if head.attributes else None
+    storage_class, algorithm, checksum_type = metadata.as_listed(head.attributes)
     return shapes.ObjectEntry(
         key,
         head.updated_at_ms,
         head.etag or "",
         head.size_bytes,
-        metadata.storage_class(head.attributes),
+        storage_class,
         who,
-        checksum.algorithm if checksum else None,
-        checksum.type if checksum else None,
+        algorithm,
+        checksum_type,
     )
 
 
@@ -192,7 +192,7 @@ def _newest_first(head: Head) -> Versions:
 
 def _version(key: str, spelled: str, listed: Listed, who: shapes.Owner | None) -> shapes.VersionEntry:
     version = listed.version
-    checksum = metadata.checksum_in(version.attributes) if version.attributes else None
+    storage_class, algorithm, checksum_type = metadata.as_listed(version.attributes)
     return shapes.VersionEntry(
         key,
         spelled,
@@ -201,8 +201,8 @@ def _version(key: str, spelled: str, listed: Listed, who: shapes.Owner | None) -
         version.etag or "",
         version.size_bytes,
         version.marker,
-        metadata.storage_class(version.attributes),
+        storage_class,
         who,
-        checksum.algorithm if checksum else None,
-        checksum.type if checksum else None,
+        algorithm,
+        checksum_type,
     )

@@ -43,6 +43,9 @@ _NOT_SHOWN: Final = frozenset({_PART_SIZES, _ACL, _TAGGING})
 CHECKSUM_TYPE: Final = "x-amz-checksum-type"
 TAGGING_COUNT: Final = "x-amz-tagging-count"
 _TAGGING_DIRECTIVE: Final = "x-amz-tagging-directive"
+_ALGORITHMS: Final = {algorithm.header: algorithm for algorithm in Algorithm}
+_TYPES: Final = {kind.value: kind for kind in ChecksumType}
+_NOT_COPIED: Final = frozenset({CHECKSUM_TYPE, _PART_SIZES, _ACL, *_ALGORITHMS})
 
 
 def of_acl(acl: Acl) -> Attributes:
@@ -130,8 +133,8 @@ def of_checksum(checksum: Checksum | None) -> Attributes:
 def checksum_in(attributes: Attributes) -> Checksum | None:
     """The checksum stored with an object, or None."""
     found = dict(attributes)
-    for algorithm in Algorithm:
-        if value := found.get(algorithm.header):
+    for header, algorithm in _ALGORITHMS.items():
+        if value := found.get(header):
             checksum = read_value(algorithm, value, of_upload=True)
             return Checksum(algorithm, value, ChecksumType(found.get(CHECKSUM_TYPE, checksum.type)))
     return None
@@ -154,8 +157,7 @@ def part_sizes(attributes: Attributes) -> list[int]:
 
 def without_checksum(attributes: Attributes) -> Attributes:
     """The attributes that a copy inherits: all but checksums, part sizes, the envelope, the ACL and the state."""
-    gone = {CHECKSUM_TYPE, _PART_SIZES, _ACL, *(algorithm.header for algorithm in Algorithm)}
-    return tuple(pair for pair in attributes if pair[0] not in gone and pair[0][0] != STATE_START)
+    return tuple(pair for pair in attributes if pair[0] not in _NOT_COPIED and pair[0][0] != STATE_START)
 
 
 def header_pairs(attributes: Attributes, with_checksum: bool) -> Iterable[tuple[str, str]]:
@@ -164,6 +166,19 @@ def header_pairs(attributes: Attributes, with_checksum: bool) -> Iterable[tuple[
     tags = len(tags_of(attributes))
     count = ((TAGGING_COUNT, str(tags)),) if tags else ()
     return (*(pair for pair in shown if pair[0] not in _NOT_SHOWN and pair[0][0] != STATE_START), *count)
+
+
+def as_listed(attributes: Attributes) -> tuple[str, Algorithm | None, ChecksumType | None]:
+    """What lists show of these: the storage class, and the algorithm and type of the checksum."""
+    storage, algorithm, kind = "STANDARD", None, None
+    for name, value in attributes:
+        if name in _ALGORITHMS:
+            algorithm, kind = _ALGORITHMS[name], kind or _TYPES["COMPOSITE" if "-" in value else "FULL_OBJECT"]
+        elif name == CHECKSUM_TYPE:
+            kind = _TYPES[value]
+        elif name == _STORAGE_CLASS:
+            storage = value
+    return storage, algorithm, kind if algorithm else None
 
 
 def storage_class(attributes: Attributes) -> str:

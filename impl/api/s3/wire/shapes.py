@@ -34,7 +34,7 @@ class ListedBuckets(msgspec.Struct, frozen=True):
     continuation_token: str | None = None
 
 
-class ObjectEntry(msgspec.Struct, frozen=True):
+class ObjectEntry(msgspec.Struct, frozen=True, gc=False):
     key: str
     modified_at_ms: int
     etag: str

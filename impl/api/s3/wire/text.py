@@ -2,6 +2,7 @@
 
 import re
 from datetime import UTC, datetime
+from functools import lru_cache
 from typing import Final
 from xml.sax.saxutils import escape
 
@@ -9,6 +10,11 @@ PLAIN: Final = re.compile(r"[A-Za-z0-9_.~/-]*")
 """Text that needs no escaping in XML or in a URL, as most keys."""
 
 _QUOTES: Final = {'"': "&quot;"}
+_DAY_MS: Final = 86_400_000
+# A list has a time for each key, and looking its pieces up takes a fifth as long as formatting them.
+_MINUTES: Final = [f"T{hour:02}:{minute:02}" for hour in range(24) for minute in range(60)]
+_SECONDS: Final = [f":{second:02}" for second in range(60)]
+_MS: Final = [f".{ms:03}Z" for ms in range(1000)]
 
 
 def xml_text(text: str) -> str:
@@ -28,5 +34,9 @@ def xml_text(text: str) -> str:
 
 def iso_time(at_ms: int) -> str:
     """Milliseconds since the epoch as `2009-10-12T17:50:30.000Z`."""
-    seconds, ms = divmod(at_ms, 1000)
-    return f"{datetime.fromtimestamp(seconds, UTC).isoformat()[:19]}.{ms:03d}Z"
+    return _day(at_ms // _DAY_MS) + _MINUTES[at_ms // 60_000 % 1440] + _SECONDS[at_ms // 1000 % 60] + _MS[at_ms % 1000]
+
+
+@lru_cache(maxsize=4096)
+def _day(number: int) -> str:
+    return datetime.fromtimestamp(number * _DAY_MS // 1000, UTC).date().isoformat()

@@ -4,7 +4,8 @@ The XML is built as text, escaped by the standard library: a page of a listing h
 tree of them costs several times as much.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
+from functools import lru_cache
 from typing import Final
 from urllib.parse import quote
 
@@ -68,7 +69,7 @@ def list_objects(listed: ListedObjects) -> bytes:
         f"<MaxKeys>{listed.max_keys}</MaxKeys>",
         _delimiter_and_encoding(listed.delimiter, listed.url_encoded),
         _flag("IsTruncated", listed.next_marker is not None),
-        *(_object(entry, name) for entry in listed.objects),
+        *_objects(listed.objects, name),
         *_common_prefixes(listed.common_prefixes, name),
     )
 
@@ -86,7 +87,7 @@ def list_objects_v2(listed: ListedObjectsV2) -> bytes:
         f"<MaxKeys>{listed.max_keys}</MaxKeys>",
         _delimiter_and_encoding(listed.delimiter, listed.url_encoded),
         _flag("IsTruncated", listed.next_continuation_token is not None),
-        *(_object(entry, name) for entry in listed.objects),
+        *_objects(listed.objects, name),
         *_common_prefixes(listed.common_prefixes, name),
     )
 
@@ -315,6 +316,7 @@ def _bucket(bucket: BucketEntry) -> str:
     return f"<Bucket>{_text('Name', bucket.name)}{created}{_text('BucketRegion', bucket.region)}</Bucket>"
 
 
+@lru_cache
 def _checksum_kind(algorithm: Algorithm | None, checksum_type: ChecksumType | None) -> str:
     return _text("ChecksumAlgorithm", algorithm) + _text("ChecksumType", checksum_type)
 
@@ -323,12 +325,24 @@ def _checksum(checksum: Checksum | None) -> str:
     return _text(f"Checksum{checksum.algorithm}", checksum.value) if checksum else ""
 
 
-def _object(entry: ObjectEntry, name: _Encode) -> str:
-    return (
-        f"<Contents><Key>{xml_text(name(entry.key))}</Key>{_time('LastModified', entry.modified_at_ms)}"
-        f"{_etag(entry.etag)}{_checksum_kind(entry.checksum_algorithm, entry.checksum_type)}"
-        f"<Size>{entry.size_bytes}</Size>{_owner(entry.owner)}{_text('StorageClass', entry.storage_class)}</Contents>"
-    )
+def _objects(entries: Sequence[ObjectEntry], name: _Encode) -> list[str]:
+    """A page has a thousand of these, so each costs as few calls as it can."""
+    keys, etags = _escaped([entry.key for entry in entries], name), _escaped([entry.etag for entry in entries], str)
+    return [
+        f"<Contents><Key>{key}</Key><LastModified>{iso_time(entry.modified_at_ms)}</LastModified>"
+        f"<ETag>&quot;{etag}&quot;</ETag>{_checksum_kind(entry.checksum_algorithm, entry.checksum_type)}"
+        f"<Size>{entry.size_bytes}</Size>{_owner_and_class(entry.owner, entry.storage_class)}</Contents>"
+        for entry, key, etag in zip(entries, keys, etags, strict=True)
+    ]
+
+
+def _escaped(texts: list[str], encode: _Encode) -> list[str]:
+    return texts if PLAIN.fullmatch("".join(texts)) else [xml_text(encode(text)) for text in texts]
+
+
+@lru_cache
+def _owner_and_class(owner: Owner | None, storage_class: str) -> str:
+    return _owner(owner) + _text("StorageClass", storage_class)
 
 
 def _version(entry: VersionEntry, name: _Encode) -> str:
