@@ -59,7 +59,10 @@ class Disk(Protocol):
         """
         ...
 
-    def read(self, file: Path) -> bytes: ...
+    def read(self, file: Path, span: range | None = None) -> bytes:
+        """The content of a file, or what it has of these bytes; raises OSError."""
+        ...
+
     def size_bytes(self, file: Path) -> int | None: ...
     def move(self, file: Path, to: Path) -> None: ...
     def names(self, directory: Path) -> list[str]:
@@ -127,8 +130,11 @@ class RealDisk:
             make_directory_durably(directory)
             _sync_directory(directory)
 
-    def read(self, file: Path) -> bytes:
-        return file.read_bytes()
+    def read(self, file: Path, span: range | None = None) -> bytes:
+        if span is None:
+            return file.read_bytes()
+        with file.open("rb", buffering=0) as opened:
+            return os.pread(opened.fileno(), len(span), span.start)
 
     def size_bytes(self, file: Path) -> int | None:
         try:

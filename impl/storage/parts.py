@@ -21,6 +21,7 @@ from prometheus_client.registry import Collector
 from impl import metrics
 from impl.doors import Disk
 from impl.errors import AmberioError, BadBytes, DigestMismatch, DiskFull, InternalError, NeverWritten
+from impl.storage.blocks import BlockChecksums, covering
 from impl.storage.layout import PartPlaces
 from impl.storage.uses import Part, Uses
 
@@ -50,6 +51,7 @@ class PartStore(Collector):
         self._collected = 0
         self._collected_bytes = 0
         self.uses = Uses()
+        self.verified = BlockChecksums()
         # how many writes of each part are in progress, or failed and left a name that a power cut may remove
         self._unsettled: Counter[Part] = Counter()
         self._lock = threading.Lock()
@@ -67,6 +69,10 @@ class PartStore(Collector):
     async def get(self, slot: int, digest: str) -> bytes:
         """Read a part and verify its digest. Raises NeverWritten, or BadBytes if it has rotted."""
         return await asyncio.get_running_loop().run_in_executor(self._threads, self._get, slot, digest)
+
+    async def get_span(self, slot: int, digest: str, span: range) -> bytes | None:
+        """Some bytes of a part that is in `verified`, checked by blocks. None on any doubt: then `get` it."""
+        return await asyncio.get_running_loop().run_in_executor(self._threads, self._get_span, slot, digest, span)
 
     async def check(self, slot: int, digest: str) -> int | None:
         """Verify a part; returns its size in bytes, or None if it is not here. Raises BadBytes.
@@ -172,8 +178,21 @@ class PartStore(Collector):
     def _get(self, slot: int, digest: str) -> bytes:
         part = self._right(slot, digest)
         self.uses.used((slot, digest))  # not before: attempts to repair unreadable garbage would keep it for ever
+        self.verified.learn(digest, part)
         self._read += 1
         return part
+
+    def _get_span(self, slot: int, digest: str, span: range) -> bytes | None:
+        blocks = covering(span)
+        try:
+            content = self._disk.read(self._layout.parts(slot) / digest, blocks)
+        except OSError:
+            content = b""
+        if not self.verified.confirm(digest, blocks, content):
+            return None
+        self.uses.used((slot, digest))
+        self._read += 1
+        return content[span.start - blocks.start : span.stop - blocks.start]
 
     def _check(self, slot: int, digest: str) -> int | None:
         try:

@@ -13,11 +13,12 @@ GOING_ON_S: Final = 60.0
 
 
 class LentPart:
-    """Returns pieces of a part. `fetch` reads and verifies it; it is called again if the part was dropped meanwhile."""
+    """Returns pieces of a part. `fetch` reads and verifies its bytes `span`, again if they were dropped meanwhile."""
 
-    def __init__(self, room: Room, size_bytes: int, fetch: Callable[[], Awaitable[bytes]]) -> None:
+    def __init__(self, room: Room, span: range, fetch: Callable[[], Awaitable[bytes]]) -> None:
         self._loan = room.loan(self._drop)
-        self._size_bytes = size_bytes
+        self._first = span.start
+        self._size_bytes = len(span)
         self._fetch = fetch
         self._part: bytes | None = None
         self._reading: asyncio.Task[bytes] | None = None
@@ -33,7 +34,7 @@ class LentPart:
             assert self._reading is not None
             part = await self._reading
         self._rests_since_s = asyncio.get_running_loop().time()
-        return part[start:end]
+        return part[start - self._first : end - self._first]
 
     def read_ahead(self) -> None:
         """Start reading the part if there is memory to spare."""

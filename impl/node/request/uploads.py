@@ -158,17 +158,24 @@ class Uploads:
         current: LentPart | None = None
         ahead: LentPart | None = None
 
-        def lend(ref: PartRef) -> LentPart:
-            return LentPart(self._read_room, ref.size_bytes, partial(self._part, slot, group, ref, source))
+        def lend(ref: PartRef, first: int, last: int) -> LentPart:
+            whole = partial(self._part, slot, group, ref, source)
+            if self._node_id not in group.nodes or ref.digest not in self._parts.verified:
+                return LentPart(self._read_room, range(ref.size_bytes), whole)
+
+            async def span() -> bytes:
+                return await self._parts.get_span(slot, ref.digest, range(first, last)) or (await whole())[first:last]
+
+            return LentPart(self._read_room, range(first, last), span)
 
         try:
             for index, (ref, first, last) in enumerate(wanted):
-                current, ahead = ahead or lend(ref), None
+                current, ahead = ahead or lend(ref, first, last), None
                 for at in range(first, last, PIECE_BYTES):
                     piece = await current.piece(at, min(at + PIECE_BYTES, last), wait_s)
                     wait_s = GOING_ON_S
                     if ahead is None and index + 1 < len(wanted):
-                        ahead = lend(wanted[index + 1][0])
+                        ahead = lend(*wanted[index + 1])
                         ahead.read_ahead()
                     yield piece
                 current.close()

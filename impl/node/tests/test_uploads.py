@@ -27,6 +27,7 @@ class Parts:
 
     def __init__(self, held: bytes | AmberioError, keeping: AmberioError | None = None) -> None:
         self.kept: list[str] = []
+        self.verified = ()
         self._held = held
         self._keeping = keeping
 

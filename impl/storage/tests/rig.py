@@ -63,9 +63,9 @@ class BadSectors(RealDisk):
     def __init__(self) -> None:
         self.unreadable: set[Path] = set()
 
-    def read(self, file: Path) -> bytes:
+    def read(self, file: Path, span: range | None = None) -> bytes:
         self._check(file)
-        return super().read(file)
+        return super().read(file, span)
 
     def names(self, directory: Path) -> list[str]:
         self._check(directory)

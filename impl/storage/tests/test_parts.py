@@ -3,6 +3,7 @@
 import asyncio
 import hashlib
 import os
+import random
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -12,6 +13,7 @@ from hypothesis import strategies as st
 
 from impl.doors import RealDisk
 from impl.errors import BadBytes, DigestMismatch, DiskFull, InternalError, NeverWritten
+from impl.storage.blocks import BLOCK_BYTES, covering
 from impl.storage.layout import Layout
 from impl.storage.parts import PartStore
 from impl.storage.tests.rig import BadSectors
@@ -165,3 +167,28 @@ def test_a_part_is_durable_before_it_has_its_name(tmp_path: Path, monkeypatch: p
     RealDisk().write_durably(tmp_path / "slots/7/part", [PART])
     # a new directory is durable once its parent is
     assert steps == ["fsync .", "fsync slots", "fsync file", "rename", "fsync slots/7"]
+
+
+LONG = random.Random(1).randbytes(3 * BLOCK_BYTES + 17)
+PLACES = st.integers(0, len(LONG) - 1) | st.sampled_from((BLOCK_BYTES - 1, BLOCK_BYTES, 3 * BLOCK_BYTES))
+
+
+@settings(deadline=None)
+@given(st.tuples(PLACES, PLACES).map(sorted), PLACES, st.booleans())
+def test_a_span_is_served_unless_one_of_its_own_blocks_is_damaged(
+    tmp_path_factory: pytest.TempPathFactory, ends: list[int], damaged: int, is_cut_off: bool
+) -> None:
+    directory, digest = tmp_path_factory.getbasetemp() / "spans", hashlib.sha256(LONG).hexdigest()
+    span = range(ends[0], ends[1] + 1)
+    rest = b"" if is_cut_off else bytes([LONG[damaged] ^ 1]) + LONG[damaged + 1 :]
+    is_hit = damaged < covering(span).stop if is_cut_off else damaged in covering(span)
+
+    async def story() -> None:
+        parts = parts_of(directory)
+        await parts.put(SLOT, digest, [LONG])
+        await parts.get(SLOT, digest)
+        (Layout(directory).parts(SLOT) / digest).write_bytes(LONG[:damaged] + rest)
+        assert await parts.get_span(SLOT, digest, span) == (None if is_hit else LONG[span.start : span.stop])
+        await parts.close()
+
+    asyncio.run(story())

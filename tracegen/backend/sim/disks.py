@@ -160,8 +160,8 @@ class SimDisks:
     def keep_names(self, directory: Path) -> None:
         self._of(directory).keep_names(directory)
 
-    def read(self, file: Path) -> bytes:
-        return self._of(file).read(file)
+    def read(self, file: Path, span: range | None = None) -> bytes:
+        return self._of(file).read(file, span)
 
     def size_bytes(self, file: Path) -> int | None:
         return self._of(file).size_bytes(file)

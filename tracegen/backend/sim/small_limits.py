@@ -67,6 +67,7 @@ SMALL: Final[Mapping[str, Mapping[str, tuple[int, ...]]]] = {
     "impl.node.upkeep.recoverer": {"AT_ONCE_MAX": _AT_ONCE, "BATCH": _PAGE},
     "impl.node.upkeep.scrubber": {"ROWS_PAGE": _PAGE, "SLOTS_AT_ONCE": _SLOTS, "REMEMBER_S": (1,)},
     "impl.node.upkeep.tombstone_collector": {"PAGE": _PAGE, "COLLECTS_AT_ONCE_MAX": _AT_ONCE, "WATCHED_MAX": (8,)},
+    "impl.storage.blocks": {"BLOCK_BYTES": (1000,), "PARTS_MAX": _PAGE},
     "impl.storage.commits": {"GROUP_JOBS_MAX": _AT_ONCE, "QUEUE_JOBS_MAX": (12,)},
     "impl.storage.database": {"PROMISED_BLOCK": (1, 8)},
     "impl.storage.entries": {"HEAD_BYTES_MAX": (400,)},

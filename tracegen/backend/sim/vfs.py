@@ -282,14 +282,14 @@ class SimDisk:
         if self._is_failing:  # otherwise nothing to do: names are never lost here
             self._refuse()
 
-    def read(self, file: Path) -> bytes:
+    def read(self, file: Path, span: range | None = None) -> bytes:
         self._check()
         found = self._files.get(str(file))
         if found is None:
             raise FileNotFoundError(errno.ENOENT, "no such file", str(file))
         if found.is_unreadable:
             self._refuse()
-        return bytes(found.content)
+        return bytes(found.content if span is None else found.content[span.start : span.stop])
 
     def size_bytes(self, file: Path) -> int | None:
         self._check()
