@@ -4,6 +4,7 @@ What lists of buckets and most requests need is in the head's attributes. The do
 bucket are in its body, as JSON. So one read of the register returns everything about a bucket.
 """
 
+from functools import lru_cache
 from typing import Final, Literal
 
 import msgspec
@@ -21,6 +22,8 @@ from impl.rules.website import WebsiteConfiguration
 START: Final = BUCKETS_START
 """The prefix of the paths of buckets' registers."""
 NAME_CHARS_MAX: Final = 63
+DECODED_MAX: Final = 256
+"""How many buckets are kept decoded: every request needs its own."""
 DOCUMENTS_BYTES_MAX: Final = INLINE_BODY_BYTES_MAX
 """The limit for all documents together, as JSON: what fits in a head."""
 Versioning = Literal["", "Enabled", "Suspended"]
@@ -123,6 +126,7 @@ def path_of(name: str) -> str:
     return START + name
 
 
+@lru_cache(maxsize=DECODED_MAX)
 def of_head(name: str, head: Head) -> Bucket:
     """Read a bucket from a live head. Heads from lists have no body, so their buckets have no documents."""
     kept = dict(head.attributes)

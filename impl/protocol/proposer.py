@@ -89,13 +89,13 @@ def may_claim(node: str, group: ReplicaSet, own: Register) -> bool:
 
 
 def still_holds(lease: Lease, own: Register) -> bool:
-    """May this lease still be valid? Not if our own acceptor, which promised it, has promised another ballot since.
+    """May this lease still be valid? Not if our own acceptor has promised a higher ballot since.
 
-    A node without a replica has no acceptor to ask, so none of its leases hold. Safety does not need this check, as the
+    It may not have promised this one yet, if its disk was slower than a quorum. Safety does not need this check, as the
     acceptors refuse a lease that has ended. But a refused proposal may have been accepted by a replica that did not
     answer, which would leave the outcome unknown although nothing is broken.
     """
-    return own.promised == lease.ballot
+    return own.promised <= lease.ballot
 
 
 def highest_accepted(states: Mapping[str, State]) -> State:

@@ -81,6 +81,9 @@ from impl.server.sharing import Shared, share
 from impl.server.stopping import StopSignals, first_of
 from impl.storage.layout import replacement
 
+YOUNG_OBJECTS_MAX = 10_000
+"""With Python's 700, each page of a list would start several searches for cycles, which it has none of."""
+
 
 class Start(msgspec.Struct, frozen=True):
     """A node to run: its identity, its cluster, and what it sends to joining nodes.
@@ -221,6 +224,7 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
             await listener.add_grpc(me.grpc_bind_addr.host, me.grpc_bind_addr.port, tls)
         node.serve_buckets(s3.adopt_bucket if settings.s3.enabled else no_bucket, s3.end_uploads)
         gc.freeze()  # these objects live as long as the process: the garbage collector can skip them
+        gc.set_threshold(YOUNG_OBJECTS_MAX)
         (log if greeting else structlog.get_logger(logs.SHOWN)).info(
             "serving", address=str(me.bind_addr), cluster_id=cluster.cluster_id, incarnation=node.node.incarnation
         )

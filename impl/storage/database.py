@@ -273,6 +273,12 @@ def read(connection: apsw.Connection, path: str) -> Register | None:
     return None if row is None else whole(row)[1]
 
 
+def read_all(connection: apsw.Connection, paths: list[str]) -> dict[str, Register]:
+    """The registers of those paths that have a row; raises RottenRows."""
+    query = f"SELECT {WITHOUT_BODY}, body FROM registers WHERE path IN ({', '.join('?' * len(paths))})"
+    return dict(map(whole, connection.execute(query, paths).fetchall()))
+
+
 def accepted(connection: apsw.Connection) -> Iterator[tuple[int, str]]:
     """Each register that has accepted something: its slot, and the ballot's round and node and the path as one text."""
     return connection.execute(

@@ -6,7 +6,7 @@ unusual (a rotten row, a very long head) is left to that way, in `scans.py`. Blo
 
 import struct
 from collections.abc import Sequence
-from operator import concat
+from operator import add
 from typing import Final
 
 import apsw
@@ -48,7 +48,7 @@ def with_heads(connection: apsw.Connection, rows: str, arguments: Sequence[str |
         return None if accepted is None else []
     heads = _ARRAY.pack(_ARRAY_32, len(accepted)) + (heads or b"")
     try:
-        covered = map(concat, map(_encode, accepted), _split(heads))  # as rows.entry_checksum, without Python's loop
+        covered = map(add, map(_encode, accepted), _split(heads))  # as rows.entry_checksum, without Python's loop
     except msgspec.DecodeError:
         return None
     if b"".join(map(xxhash.xxh3_64_digest, covered)) != checksums:

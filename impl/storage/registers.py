@@ -75,6 +75,7 @@ class Acceptors(Queries):
         self._cache = Cache(cache_bytes)
         self._in_flight: dict[str, _Flight] = {}
         self._cold: dict[str, list[Found]] = {}
+        self._to_fetch: list[str] = []
         # registers whose rows have rotted: this node does not vote on them until they are recovered (spec: Rejoin)
         self._lost: dict[str, RegisterLost] = {}
         self._on_lost: Callable[[str], None] = lambda path: None
@@ -316,16 +317,31 @@ class Acceptors(Queries):
             found(Overloaded(f"{len(self._cold)} reads wait for the disk already; slow down"))
             return
         self._cold[path] = [found]
-        self._fetch(path, may_mend=True)
+        if not self._to_fetch:
+            self._loop.call_soon(self._fetch_together)
+        self._to_fetch.append(path)
+
+    def _fetch_together(self) -> None:
+        """Fetch the paths of one iteration of the loop at once: the trip to the thread costs more than a query."""
+        paths, self._to_fetch = self._to_fetch, []
+
+        def arrived(read: asyncio.Future[dict[str, Register]]) -> None:
+            for path in paths:
+                if read.exception() is None:
+                    self._arrived(path, partial(read.result().get, path), may_mend=True)
+                else:  # one bad row or page must not fail the others
+                    self._fetch(path, may_mend=True)
+
+        self._reader.ask(self._loop, lambda connection: database.read_all(connection, paths)).add_done_callback(arrived)
 
     def _fetch(self, path: str, may_mend: bool) -> None:
         read = self._reader.ask(self._loop, lambda connection: database.read(connection, path))
-        read.add_done_callback(lambda done: self._arrived(path, done, may_mend))
+        read.add_done_callback(lambda done: self._arrived(path, done.result, may_mend))
 
-    def _arrived(self, path: str, read: asyncio.Future[Register | None], may_mend: bool) -> None:
+    def _arrived(self, path: str, read: Callable[[], Register | None], may_mend: bool) -> None:
         register: Register | AmberioError
         try:
-            register = read.result() or self._without_row(path)
+            register = read() or self._without_row(path)
             self._cache.put(path, register)
         except RottenRows as error:
             register = self._lose(path, error.rows[0])

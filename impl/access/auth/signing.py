@@ -3,6 +3,7 @@
 import hashlib
 import hmac
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Final
 
 import msgspec
@@ -41,7 +42,14 @@ def signing_key(secret: str, scope: Scope) -> bytes:
 
 def sign(key: bytes, text: bytes) -> str:
     """The signature of a text, 64 lower-case hex digits."""
-    return hmac.digest(key, text, "sha256").hex()
+    mac = _keyed(key).copy()  # hmac.digest would hand the interpreter's lock to another thread, and wait for it
+    mac.update(text)
+    return mac.hexdigest()
+
+
+@lru_cache(maxsize=CACHED_KEYS_MAX)
+def _keyed(key: bytes) -> hmac.HMAC:
+    return hmac.new(key, digestmod="sha256")
 
 
 def fits(key: bytes, text: bytes, signature: str) -> bool:

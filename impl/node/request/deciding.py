@@ -38,7 +38,8 @@ class Deciding:
 
     async def decided(self, seconds: float) -> bool:
         """Wait for the verdict, for up to `seconds`: requests to others time out, but not those to our own disk."""
-        self._give_up_after(seconds)
+        if not self._verdict.done():
+            self._give_up_after(seconds)
         try:
             return await self._verdict
         finally:

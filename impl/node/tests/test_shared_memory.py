@@ -28,6 +28,8 @@ WAIT_S = 20.0
 class Replicas:
     """The disks of all nodes: n1's own and those behind its links. Those in `hung` never answer."""
 
+    verified = ()
+
     def __init__(self, hung: Sequence[str] = ()) -> None:
         self.kept: dict[str, bytes] = {}
         self.hung = hung
