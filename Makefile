@@ -10,7 +10,7 @@ JOBS ?= 2
 CLIENT ?= *
 TIERS := $(BIN)/python -m ci.tiers --jobs $(JOBS) $(if $(REPORTS),--reports $(REPORTS))
 
-.PHONY: help setup demo test test-deep lint fuzz model mutants sim honest hunt weaken clients engines bench containers image docs reference lock clean
+.PHONY: help setup demo test test-deep lint fuzz model mutants sim honest hunt weaken clients engines bench bench-peers containers image docs reference lock clean
 
 help:  ## list these targets
 	@grep -E '^[a-z-]+:.*##' Makefile | sed -E 's/:.*## /\t/' | expand -t 12
@@ -72,8 +72,15 @@ clients: .venv/.ready  ## S3 clients (CLIENT=boto3: one): 2,000 files, 1 GiB; on
 engines: .venv/.ready  ## engines that live on S3 (SlateDB, Icechunk, delta-rs, Lance, Databend), with large jobs
 	CLIENT_JOBS=full $(BIN)/pytest -s integration/test_engines.py
 
-bench: .venv/.ready  ## print the figures: checker, server against moto (installs nothing; wants wrk)
+bench: .venv/.ready  ## print the figures: checker, server, growth (installs nothing; wants wrk)
 	$(BIN)/python -m ci.bench
+
+bench-peers: .venv/.ready  ## S3 side by side with Ceph RGW, Garage and moto; installs them by apt, and micromamba or cargo
+	ci/debian-packages wrk radosgw ceph-mon ceph-osd || true
+	export PATH="$$PATH:$$PWD/build/garage/bin"
+	command -v garage || micromamba create --quiet --yes --prefix "$$PWD/build/garage" --channel conda-forge garage \
+	  || cargo install --locked --root build/garage garage || true
+	$(BIN)/python -m ci.bench server
 
 containers: .venv/.ready  ## fifty runs in containers: nothing of them stays; how many an hour, how soon they begin
 	CONTAINER_RUNS=50 $(BIN)/pytest -s tracegen/tests/test_docker_left.py

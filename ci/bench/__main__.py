@@ -16,7 +16,8 @@ BENCHMARKS = (
     "healing",
     "archive",
     "healing_cost",
-    "many_heads",
+    "growth",
+    "tracing",
     "tombstones",
 )
 

@@ -27,7 +27,7 @@ class Target:
     memory_gb: float | None
 
 
-TARGETS = (Target(10_000, 2.5, None), Target(100_000, 8.0, 0.8), Target(1_000_000, 60.0, 2.0))
+TARGETS = (Target(10_000, 2.5, None), Target(100_000, 8.0, 0.8), Target(1_000_000, 40.0, 2.0))
 
 
 @dataclass(frozen=True)

@@ -57,7 +57,9 @@ class Target:
 
 
 @contextlib.contextmanager
-def amberio(nodes: int, directory: Path, *options: str, trace: bool = False, more: str = "") -> Iterator[Target]:
+def amberio(
+    nodes: int, directory: Path, *options: str, trace: bool = False, limits: str = "", more: str = ""
+) -> Iterator[Target]:
     """Run a cluster of this many nodes, with its data under `directory`; `more` is appended to its configuration."""
     ports = free_ports(nodes)
     names = [f"n{number}" for number in range(1, nodes + 1)]
@@ -71,8 +73,8 @@ def amberio(nodes: int, directory: Path, *options: str, trace: bool = False, mor
     config.write_text(
         f"initial_cluster:\n  nodes:\n{listed}auth: {{cluster_secret: benchmark-secret}}\n"
         f"logging: {{level: warning}}\n{traced}"
-        "native: {anonymous: true}\nmonitoring: {anonymous: [healthz, metrics]}\nlimits: {lame_duck_s: 0}\n"
-        f"{more}"
+        "native: {anonymous: true}\nmonitoring: {anonymous: [healthz, metrics]}\n"
+        f"limits: {{lame_duck_s: 0, {limits}}}\n{more}"
     )
     config.chmod(0o600)
     commands = [
@@ -113,7 +115,7 @@ def _wait_until_ready(url: str) -> None:
         except (urllib.error.URLError, OSError):
             if time.monotonic() > end_s:
                 raise SystemExit(f"bench: {url} does not answer within {START_S:.0f} s") from None
-            time.sleep(0.1)
+            time.sleep(0.02)
 
 
 async def put_blobs(port: int, prefix: str, numbers: Iterable[int], body_bytes: int) -> None:

@@ -1,0 +1,105 @@
+"""What a request costs as objects, nodes, connections and buckets grow in number; and how soon a loss is got over.
+
+`python -m ci.bench growth`. Costs are the CPU time of all nodes, which does not depend on how many cores they share.
+"""
+
+import hashlib
+import random
+import resource
+import tempfile
+import time
+from collections.abc import Sequence
+from functools import partial
+from pathlib import Path
+
+from ci.bench import cluster, stores
+from ci.bench.cluster import Target
+from ci.bench.load import Load, send_once
+from ci.bench.server import keys, measure
+from impl.model import Applied, Ballot, Head, Register, slot_of
+from impl.storage import database
+from impl.storage.layout import Layout
+from impl.storage.rows import row_of
+
+BODY_BYTES = 100
+AT_ONCE = 20_000
+SECONDS = 2
+MANY = "connections_max: 20000, connections_per_address_max: 20000, requests_max: 20000"
+LIST = Load("GET", [f"{stores.BUCKET}?list-type=2"], connections=1)
+
+
+def main() -> None:
+    """Print a line for each size."""
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    with tempfile.TemporaryDirectory() as directory:
+        for count in (1000, 1_000_000):
+            _objects(Path(directory) / f"objects-{count}", count)
+        for count in (1, 3, 16):
+            _nodes(Path(directory) / f"nodes-{count}", count)
+        _clients(Path(directory) / "clients")
+
+
+def _objects(home: Path, count: int) -> None:
+    """The rows are written directly into the database, as the API would take a quarter of an hour."""
+    targets = keys("objects", count)
+    _fill(Layout(home / "n1").database, [target[1:] for target in targets])
+    with stores.amberio(home, 1, limits="cache_bytes: 100000") as target:  # so that all reads come from SQLite
+        time.sleep(count / 200_000)  # until the digests of its slots are counted
+        _print_costs(f"{count:,} objects", target, random.sample(targets, min(count, 20_000)))
+        (process,) = target.processes
+        peak_mib = target.peak_mib()
+        process.kill()
+        process.wait()
+        began_s = time.perf_counter()
+        with cluster.running([process.args], [f"{target.base}{targets[0]}"]):
+            print(f"  peak {peak_mib:.0f} MiB; first GET {time.perf_counter() - began_s:.2f} s after kill -9")
+
+
+def _nodes(home: Path, count: int) -> None:
+    with stores.amberio(home, count) as target:
+        written = Load("PUT", keys("objects", 1000), BODY_BYTES)
+        send_once(target.host, written)
+        _print_costs(target.name, target, written.targets)
+        if count == 3:
+            target.processes[-1].kill()
+            after = send_once(target.host, Load("PUT", written.targets[:100], BODY_BYTES, connections=1))
+            print(f"  the slowest of 100 PUTs right after kill -9 of another node: {after.p99_ms:.0f} ms")
+
+
+def _clients(home: Path) -> None:
+    with stores.amberio(home, 1, limits=MANY) as target:
+        buckets = [f"/bucket-{number}" for number in range(100)]
+        objects = [f"{bucket}/key" for bucket in buckets]
+        send_once(target.host, Load("PUT", buckets))
+        send_once(target.host, Load("PUT", objects, BODY_BYTES))
+        for connections, count in ((1, 1), (100, 1), (100, 100), (10_000, 1)):
+            cost = _cost(target, Load("GET", objects[:count], connections=connections), 2 * SECONDS)
+            print(f"{connections:,} connections, {count} buckets: GET {cost}")
+
+
+def _print_costs(what: str, target: Target, targets: Sequence[str]) -> None:
+    loads = {"GET": Load("GET", targets), "LIST": LIST, "PUT": Load("PUT", targets, BODY_BYTES)}
+    print(f"{what}: {', '.join(f'{name} {_cost(target, load, SECONDS)}' for name, load in loads.items())}")
+
+
+def _cost(target: Target, load: Load, seconds: int) -> str:
+    row = measure(target, load, seconds)
+    return f"{row.cpu_us:,.0f} µs" + (f" ({row.measured.errors} errors)" if row.measured.errors else "")
+
+
+def _fill(file: Path, paths: list[str]) -> None:
+    file.parent.mkdir(parents=True)
+    connection = database.open_database(file, is_fsynced=False)
+    body = bytes(BODY_BYTES)
+    etag = hashlib.sha256(body).hexdigest()[:32]
+    for first in range(0, len(paths), AT_ONCE):
+        rows = [_row(path, body, etag) for path in paths[first : first + AT_ONCE]]
+        database.commit(connection, partial(database.write, connection, rows, [], 0))
+        database.copy_back(connection)
+    connection.close()
+
+
+def _row(path: str, body: bytes, etag: str) -> database.Row:
+    recent = (Applied(f"write-{path}", 1, etag, len(body), False),)
+    head = Head(1, False, etag, len(body), "application/octet-stream", 1_700_000_000_000, body, (), recent)
+    return row_of(path, slot_of(path), Register(Ballot(2, "n1"), Ballot(0, "n1"), head))
