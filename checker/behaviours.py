@@ -45,6 +45,16 @@ def behaviours_of(traces: Traces, manifest: Manifest, seed: int | None = None) -
     return [_initial_first(traces, manifest.spec.initial, behaviour) for behaviour in behaviours]
 
 
+def only_since(traces: Traces, behaviours: list["array[int]"], since_ms: int) -> list["array[int]"]:
+    """The behaviours in which some node's last event is at `since_ms` or later, whole; the others become empty."""
+
+    def is_recent(behaviour: "array[int]") -> bool:
+        last = {traces.source[index]: index for index in behaviour}
+        return any(traces.event(index).time_ms >= since_ms for index in last.values())
+
+    return [behaviour if is_recent(behaviour) else behaviour[:0] for behaviour in behaviours]
+
+
 def segments_of(traces: Traces, manifest: Manifest, key: int, behaviour: "array[int]") -> Iterator[Segment]:
     """Cut a behaviour at snapshots. Neighbouring segments share the snapshot between them."""
     begin = 0

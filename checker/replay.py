@@ -118,7 +118,8 @@ class Replay:
         """Pack all traces, and start TLC on each batch as soon as it is packed."""
         self._behaviours = behaviours
         for key, behaviour in enumerate(behaviours):
-            self._segments.extend(segments_of(self.traces, self.manifest, key, behaviour))
+            if behaviour:
+                self._segments.extend(segments_of(self.traces, self.manifest, key, behaviour))
         for numbers in _partition([len(segment.indices) for segment in self._segments], self._jvms):
             batch = self._write(numbers)
             self._running.append((batch, self.pool.submit(self._run, batch)))

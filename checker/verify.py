@@ -15,7 +15,7 @@ from typing import Final
 
 from checker import manifest as manifests
 from checker import tlc
-from checker.behaviours import behaviours_of, read_traces
+from checker.behaviours import behaviours_of, only_since, read_traces
 from checker.coverage import never_taken
 from checker.errors import CannotCheck
 from checker.load import Traces
@@ -35,7 +35,8 @@ class Options:
     """How to judge a run; None means the default. `order_seed` picks a random linear extension of the causal order.
 
     `cluster` is the address of a Dask scheduler whose workers run TLC, instead of this machine. `libraries` are
-    searched for modules before those of the manifest.
+    searched for modules before those of the manifest. With `since_ms`, only keys with an event from then on are
+    replayed.
     """
 
     manifest: Path | None = None
@@ -45,6 +46,7 @@ class Options:
     order_seed: int | None = None
     cluster: str | None = None
     libraries: tuple[Path, ...] = ()
+    since_ms: int | None = None
 
 
 class Stages:
@@ -135,10 +137,14 @@ def _verify(run_dir: Path, options: Options, verdict: Verdict, stages: Stages, t
         verdict.notes.extend((*run.unchecked, *traces.notes))
     with stages.stage("order"):
         behaviours = behaviours_of(traces, manifest, options.order_seed)
+    if options.since_ms is not None:
+        behaviours = only_since(traces, behaviours, options.since_ms)
+        verdict.notes.append(f"only keys with an event at time_ms {options.since_ms} or later were replayed")
     verdict.events = sum(map(len, behaviours))
-    verdict.traces = len(behaviours)
+    verdict.traces = sum(map(bool, behaviours))
     if verdict.events == 0:
-        raise CannotCheck(f"{run_dir}: the traces have no event of {manifest.name}, so there is nothing to check")
+        when = "" if options.since_ms is None else " in that time"
+        raise CannotCheck(f"{run_dir}: the traces have no event of {manifest.name}{when}, so there is nothing to check")
     with Replay(manifest, traces, tool, jvms=jvms, timeout_s=options.timeout_s) as replay:
         with stages.stage("pack"):
             replay.start(behaviours)

@@ -45,6 +45,7 @@ def verify_command(
         ),
     ] = None,
     timeout_s: Annotated[float, typer.Option("--timeout", min=1, help="Time limit for each TLC, in seconds.")] = 900.0,
+    since_ms: Annotated[int | None, typer.Option(help="Replay only keys with an event from this time_ms on.")] = None,
 ) -> None:
     """Judge a run: is what really happened a behaviour of the spec, and were the answers to clients correct?
 
@@ -59,7 +60,7 @@ def verify_command(
              checker verify runs/big --cluster tcp://10.0.0.5:8786
     """
     console = Terminal(stderr=as_json)
-    options = Options(manifest, tlc_jar, jvms, timeout_s, seed_order, cluster, tuple(libraries or ()))
+    options = Options(manifest, tlc_jar, jvms, timeout_s, seed_order, cluster, tuple(libraries or ()), since_ms)
     with console.status("") as status:
         verdict = verify(run, options, lambda stage: status.update(f"{stage} …"))
     exit_code = verdict.exit_code

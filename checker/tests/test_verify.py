@@ -285,3 +285,11 @@ def test_the_checker_has_no_word_of_the_protocol_that_it_mostly_checks() -> None
         if "tests" not in path.parts:
             text = path.read_text().lower()
             assert not [word for word in words if word in text], path
+
+
+@pytest.mark.deep
+def test_since_a_time_only_recent_keys_are_replayed_but_from_their_beginning(lock: LockRun) -> None:
+    stolen(lock)
+    lock.turns(20, "gate")
+    verdict = verify(lock.write(), Options(manifest=lock.manifest, since_ms=15))
+    assert (verdict.status, verdict.traces, verdict.events) == ("accepted", 1, 3 * 20 + 1)
