@@ -36,6 +36,8 @@ nav:
       - Query an object: select.md
       - Use gRPC: grpc.md
       - Monitor: monitoring.md
+      - Use the console: console.md
+      - Administer a cluster: admin.md
       - Connect nodes: nodes.md
       - Restart and reload: restarts.md
       - Upgrade: upgrade.md
@@ -59,6 +61,7 @@ nav:
       - S3 operations: s3.md
       - Smaller differences from S3: s3-notes.md
       - Native and internal APIs: native-api.md
+      - Admin API: admin-api.md
       - Commands: commands.md
       - Manifests: manifests.md
       - Errors and exit codes: errors.md

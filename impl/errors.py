@@ -150,6 +150,13 @@ class TooLarge(AmberioError):
     remedy = "Send less, or raise `limits.object_bytes_max`."
 
 
+class QuotaExceeded(AmberioError):
+    """The write would exceed the bucket's quota; nothing was written."""
+
+    code, status, outcome = "QuotaExceeded", 403, "failed"
+    remedy = "Delete objects, old versions or unfinished uploads, or have the [quota](admin.md#quotas) raised."
+
+
 class RangeNotSatisfiable(AmberioError):
     """The object does not have these bytes."""
 
@@ -188,6 +195,10 @@ class Overloaded(AmberioError):
 
     code, status, outcome, retry_after_s = "SlowDown", 503, "failed", 1
     remedy = "Wait as long as `Retry-After` says, then try again ([limits](overload.md))."
+
+
+class RateLimited(Overloaded):
+    """A key or an account has used up its rate limit; nothing was done."""
 
 
 class NotReady(AmberioError):

@@ -125,6 +125,11 @@ def test_grpc_reaches_objects_only_through_the_route_of_s3() -> None:
     assert offenders(sources("impl/api/grpc"), below) == []
 
 
+def test_administration_is_below_its_api_and_no_api_knows_the_commands() -> None:
+    assert offenders(sources("impl/admin"), ("impl.api", "impl.node", "impl.cli")) == []
+    assert offenders(sources("impl/api"), ("impl.cli",)) == []
+
+
 def test_s3_has_layers() -> None:
     """From the bottom: the wire format, operations on buckets, those on objects, and the table of all operations."""
     s3 = "impl.api.s3"

@@ -82,6 +82,7 @@ def test_what_is_printed_works_when_pasted_and_the_next_start_keeps_keys_and_dat
     port = str(free_ports(1)[0])
     with quickstart(data, "--port", port) as first:
         first.wait_until_printed("curl")
+        assert f"console is at http://127.0.0.1:{port}/_console" in first.printed
         printed = first.paste(shell)
         assert "make_bucket: photos" in printed and printed.endswith("hello")
         assert first.interrupt() == 0

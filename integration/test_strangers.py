@@ -17,6 +17,7 @@ from impl.access.auth import Verifier
 from impl.access.credentials import KeyRing
 from impl.access.settings import MonitoringSettings, NativeSettings
 from impl.api.admin.api import SECTIONS, admin_routes
+from impl.api.admin.relay import Relay
 from impl.api.guard import Guard
 from impl.api.internal import InternalApi
 from impl.api.membership import MembershipApi
@@ -35,8 +36,8 @@ from integration.test_documents import ROOT
 BUCKET, KEY = "photos", "private/cat.jpg"
 OPEN = set(product(("GET", "HEAD"), ("/_/api/v1/healthz", "/_health", "/_ready")))
 """Requests that need no credentials."""
-OF_ANY_KEY = {("GET", "/"), ("PUT", f"/{BUCKET}")}
-"""Any key may list its own buckets, and create one; this one exists already, and has another owner."""
+OF_ANY_KEY = {("GET", "/_admin/v1/identity"), ("GET", "/"), ("PUT", f"/{BUCKET}")}
+"""Any key may ask who it is, list its buckets, and create one; this one exists already, and has another owner."""
 FORM = ("POST", f"/{BUCKET}")
 """A form names its sender in its body, and there is none here: test_s3_forms.py covers unauthorised forms."""
 
@@ -58,8 +59,8 @@ def served() -> Iterator[tuple[str, str]]:
     internal = InternalApi(node, node, door, 2048)
     membership = MembershipApi("n1", ["n1"], MagicMock(), MagicMock(), lambda: 0, door)
     s3 = S3Api(node, S3Settings(), None, clock)
-    for_nodes = (*internal.routes(), *membership.routes())
-    admin = admin_routes([object.__new__(section) for section in SECTIONS])
+    for_nodes = (*internal.routes(), *membership.routes(), *Relay(node, node).routes(door))
+    admin = admin_routes([object.__new__(section) for section in SECTIONS], MagicMock())
     for route in all_routes(node, ClientApis(NativeApi(node), s3, guard, admin), for_nodes, ()):
         if route.pattern != PATTERN:
             below = re.sub(r"(?<=/)\.[*+]$", f"{BUCKET}/{KEY}", route.pattern)

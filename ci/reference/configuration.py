@@ -165,6 +165,12 @@ MEANINGS: Final = {
         "level": "the lowest level that is logged",
         "access_every": "log every n-th request; 0: only those that fail",
     },
+    "audit": {
+        "objects": "record writes and deletes of objects in the [audit log](admin.md#audit-log), too",
+        "events_max": "how many events of each kind a node keeps; each takes about 400 bytes",
+        "directory": "where the node keeps them; no two nodes may share it",
+    },
+    "console": {"enabled": "serve the [console](console.md), and put stored pages into a sandbox"},
     "trace": {
         "enabled": "write a trace that `checker` can judge",
         "directory": "where traces are written; required with `enabled`",
@@ -173,6 +179,7 @@ MEANINGS: Final = {
 }
 """What each key means, by section, in the order of the document."""
 DEFAULTS: Final = {
+    "audit.directory": "`audit` on its first disk",
     "initial_cluster.nodes[].rack": "its `node_id`",
     "initial_cluster.replication.factor": "`3`, or fewer nodes",
     "initial_cluster.replication.min_write_replicas": "a majority",

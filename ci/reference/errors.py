@@ -8,7 +8,7 @@ from typing import Final
 
 import checker.exit_codes
 import tracegen.exit_codes
-from impl import errors
+from impl import cli, errors
 from impl.access import errors as access_errors
 from impl.access.iam import errors as iam_errors
 from impl.api.iceberg import errors as iceberg_errors
@@ -102,6 +102,7 @@ def _of_commands() -> Iterator[Sequence[str]]:
     programs: Mapping[str, Mapping[str, Sequence[str]]] = {
         PROGRAM: command_line.EXIT_CODES,
         "python -m impl.volumes": {"": volumes.EXIT_CODES},
+        "amberio": {"COMMAND (all others)": cli.EXIT_CODES},
         "checker": checker.exit_codes.EXIT_CODES,
         "tracegen": tracegen.exit_codes.EXIT_CODES,
     }

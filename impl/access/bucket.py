@@ -5,7 +5,7 @@ bucket are in its body, as JSON. So one read of the register returns everything 
 """
 
 from functools import lru_cache
-from typing import Final, Literal
+from typing import Annotated, Final, Literal
 
 import msgspec
 
@@ -61,6 +61,13 @@ class EncryptionRule(msgspec.Struct, frozen=True, omit_defaults=True):
     blocked: tuple[Literal["NONE", "SSE-C"], ...] = ()
 
 
+class Quota(msgspec.Struct, frozen=True):
+    """What a bucket may hold, with old versions and unfinished uploads; null for no limit. Only operators set it."""
+
+    bytes_max: Annotated[int, msgspec.Meta(ge=0, le=2**62)] | None = None
+    objects_max: Annotated[int, msgspec.Meta(ge=0, le=2**62)] | None = None
+
+
 class Documents(msgspec.Struct, frozen=True, omit_defaults=True):
     """A bucket's configuration as set by clients. `policy` is the text exactly as it was put, "" for none."""
 
@@ -76,6 +83,7 @@ class Documents(msgspec.Struct, frozen=True, omit_defaults=True):
     notification: NotificationConfiguration | None = None
     replication: ReplicationConfiguration | None = None
     logging: LoggingEnabled | None = None
+    quota: Quota | None = None
     cors: tuple[CorsRule, ...] = ()
     tags: tuple[Tag, ...] = ()
 

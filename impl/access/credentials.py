@@ -43,7 +43,8 @@ class Identity(msgspec.Struct, frozen=True):
     """The sender of a request: a key of the account `name`. `access_key_id` is "" for an anonymous client.
 
     `root` may do everything. Ownership is by account, see `owner`. `issued` is set for the keys and sessions of IAM,
-    which may have fewer rights than their account. `token` is that of a session.
+    which may have fewer rights than their account. `token` is that of a session, and `origin` the key that
+    it was made with.
     """
 
     access_key_id: str
@@ -51,6 +52,7 @@ class Identity(msgspec.Struct, frozen=True):
     root: bool = False
     issued: Principal | None = None
     token: str = ""
+    origin: str = ""
 
     def __repr__(self) -> str:
         return f"Identity({self.access_key_id!r}, {self.name!r}, root={self.root})"

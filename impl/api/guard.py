@@ -24,9 +24,9 @@ from impl.api.http.body import BodyStream, require_digest
 from impl.api.http.exchange import Answer, Handler, Operation, Request, Right, RightOf
 from impl.api.http.routes import Route
 from impl.api.node_face import Made, Node
+from impl.api.quotas import Quotas
 from impl.api.rights import BLOBS
 from impl.api.write_wishes import OWNER_EXPECTED
-from impl.client import is_account
 from impl.doors import Clock
 from impl.errors import Deleted, NeverWritten
 from impl.model import NULL_VERSION
@@ -72,7 +72,10 @@ class Guard:
         native: NativeSettings,
         monitoring: MonitoringSettings,
         buckets: BucketGuard,
+        *,
+        quotas: Quotas | None = None,
     ) -> None:
+        self._quotas = quotas or Quotas(node, clock)
         self._buckets = buckets
         self.keys = verifier.keys
         self._node = node
@@ -104,9 +107,7 @@ class Guard:
         async def admitted(request: Request) -> Answer:
             now_s = self._clock.now_ms() / 1000
             verified = await self._verifier.verify(request.method, request.path, request.query, request.headers, now_s)
-            request.identity = verified.identity
-            request.account = verified.identity.owner
-            is_account(request.account)
+            request.signed_by(verified.identity)
             if verified.identity.root:
                 _check_body(request, verified.payload)
                 return await handle(request)
@@ -172,7 +173,8 @@ class Guard:
     async def _write(self, handle: Handler, request: Request, bucket: Bucket) -> Answer:
         """Write into the bucket that the request was authorised for, however long the body takes to arrive."""
         if isinstance(request.body, BodyStream):
-            request.body.before_end(lambda: self._buckets.require_same(bucket))
+            request.body.before_end(lambda: self._check_again(request, bucket))
+        await self._reserve(request, bucket)
         answer = await handle(request)
         if answer.status in (200, 201):
             assert isinstance(answer.body, bytes)
@@ -180,6 +182,17 @@ class Guard:
             if request.method == "PUT" or made.delete_marker:  # these keep the bucket from being deleted
                 await self._buckets.settle(bucket, made.path, made, request.request_id)
         return answer
+
+    async def _check_again(self, request: Request, bucket: Bucket) -> None:
+        await self._buckets.require_same(bucket)
+        await self._reserve(request, bucket)
+
+    async def _reserve(self, request: Request, bucket: Bucket) -> None:
+        """Raises QuotaExceeded unless a PUT's body fits into the bucket, as far as its size is known by now."""
+        if bucket.documents.quota is not None and request.method == "PUT":
+            body = request.body
+            size_bytes = len(body) if isinstance(body, bytes) else body.size_bytes or body.received_bytes
+            await self._quotas.reserve(bucket, arguments.object_path(request.path.removeprefix(BLOBS)), size_bytes)
 
     async def _bucket(self, name: str) -> Bucket | None:
         """The current bucket of this name, or None."""

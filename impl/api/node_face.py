@@ -234,6 +234,7 @@ class Healed(Protocol):
 class Healer(Protocol):
     """Adopts heads that another node has accepted."""
 
+    async def compare(self, node: str) -> Healed: ...
     async def repair(self, source: str, slot: int, paths: Sequence[str], dry_run: bool) -> Healed: ...
 
 

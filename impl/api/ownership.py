@@ -4,6 +4,7 @@ For root keys only, like every operation that names no right. It also finds buck
 left.
 """
 
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -13,16 +14,14 @@ from impl.access import bucket as registers
 from impl.access.bucket import Bucket
 from impl.access.credentials import KeyRing
 from impl.api import arguments
+from impl.api.bucket_registers import change_bucket, read_bucket
 from impl.api.http.exchange import Answer, Operation, Request, json_answer, read_body
 from impl.api.http.routes import Route
 from impl.api.node_face import ObjectNode
 from impl.doors import Clock
-from impl.errors import Conflict, InvalidArgument, NeverWritten
-from impl.model import Stored
-from impl.protocol.change import Condition
+from impl.errors import InvalidArgument
 
 PREFIX: Final = "/_/api/v1/buckets"
-TRIES_MAX: Final = 8
 _BODY_BYTES_MAX: Final = 4096
 
 log = structlog.get_logger(__name__)
@@ -72,7 +71,7 @@ class OwnershipApi:
 
     async def look(self, request: Request) -> Answer:
         """The owner of one bucket."""
-        return json_answer(200, self._owned(await self._bucket(request)))
+        return json_answer(200, self._owned(await read_bucket(self._node, _name(request))))
 
     async def give(self, request: Request) -> Answer:
         """Transfer a bucket and everything in it to another account. Its policy stays as it is."""
@@ -84,31 +83,17 @@ class OwnershipApi:
             raise InvalidArgument(
                 f"no key belongs to the account {message.owner[:128]!r}; give the name of one in s3.credentials_file"
             )
-        for _ in range(TRIES_MAX):
-            bucket = await self._bucket(request)
-            given = msgspec.structs.replace(bucket, owner=message.owner)
-            body = registers.body(given)
-            written = await self._node.write(
-                registers.path_of(bucket.name),
-                Stored(body, (), len(body), f"{self._clock.now_ms():x}-{request.request_id}"),
-                condition=Condition("etag_is", bucket.etag),
-                write_id=None,
-                content_type="",
-                attributes=registers.attributes(given),
-            )
-            if written.outcome != "refused":
-                log.info("bucket given", bucket=bucket.name, before=bucket.owner, owner=given.owner)
-                return json_answer(200, self._owned(given))
-        raise Conflict(f"the bucket was changed {TRIES_MAX} times meanwhile; try again")
-
-    async def _bucket(self, request: Request) -> Bucket:
-        name = arguments.object_path(request.path.removeprefix(f"{PREFIX}/").removesuffix("/owner"))
-        head = await self._node.head(registers.path_of(name))
-        if head is None or head.deleted:
-            raise NeverWritten(f"there is no bucket {name!r}")
-        return registers.of_head(name, head)
+        give = partial(msgspec.structs.replace, owner=message.owner)
+        bucket = await change_bucket(self._node, _name(request), give, f"{self._clock.now_ms():x}-{request.request_id}")
+        log.info("bucket given", bucket=bucket.name, before=bucket.owner, owner=message.owner)
+        request.details = f"owner={message.owner}"
+        return json_answer(200, self._owned(give(bucket)))
 
     def _owned(self, bucket: Bucket) -> OwnedBucket:
         keys = self._keys.keys
         account = keys.account_of(bucket.owner)
         return OwnedBucket(bucket.name, account, keys.has_account(account))
+
+
+def _name(request: Request) -> str:
+    return arguments.object_path(request.path.removeprefix(f"{PREFIX}/").removesuffix("/owner"))

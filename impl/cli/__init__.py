@@ -7,6 +7,12 @@ is called for.
 from typing import Final
 
 COMMANDS: Final = {
+    "cluster": "impl.cli.cluster:app",
+    "nodes": "impl.cli.nodes:app",
+    "disks": "impl.cli.nodes:disks_app",
+    "heal": "impl.cli.cluster:heal_app",
+    "buckets": "impl.cli.buckets:app",
+    "limits": "impl.cli.limits:app",
     "encryption": "impl.cli.encryption:app",
     "users": "impl.cli.iam.users:app",
     "keys": "impl.cli.iam.keys:app",
@@ -16,6 +22,12 @@ COMMANDS: Final = {
     "tenants": "impl.cli.iam.tenants:app",
     "access": "impl.cli.iam.access:app",
     "lifecycle": "impl.cli.lifecycle:app",
+    "archive": "impl.cli.archive:app",
+    "audit": "impl.cli.audit:app",
+    "verify": "impl.cli.verify:app",
+    "backup": "impl.cli.backup:backup_app",
+    "restore": "impl.cli.backup:restore_app",
+    "support-bundle": "impl.cli.support:app",
     "openapi": "impl.cli.openapi:app",
 }
 """Each command or group of commands, and its `typer.Typer`, as module and attribute."""

@@ -1,5 +1,6 @@
 """What commands print. Names may come from untrusted clients, so no control character or markup takes effect."""
 
+import sys
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from typing import Final
@@ -14,6 +15,7 @@ from impl.host.printable import printable, printable_json
 
 PIPE_COLUMNS: Final = 10_000
 """The width of output that goes to a program, which wants whole lines."""
+_COLOURS: Final = {"healthy": "green", "accepted": "green", "degraded": "yellow", "draining": "yellow"}
 _UNITS: Final = ("B", "KiB", "MiB", "GiB", "TiB", "PiB")
 
 
@@ -59,3 +61,13 @@ def size(size_bytes: float) -> str:
 def moment(time_ms: int) -> str:
     """Milliseconds since 1970 for people, in UTC."""
     return datetime.fromtimestamp(time_ms / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def state(word: str) -> Text:
+    """A status in its colour."""
+    return Text(printable(word), _COLOURS.get(word, "red"))
+
+
+def warn(text: str) -> None:
+    """Say on standard error why a result is incomplete."""
+    print(f"amberio: {printable(text)}", file=sys.stderr)

@@ -1,6 +1,6 @@
 """A command's connection to a cluster. Keys, region and certificates are found as the AWS CLI finds them."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Final
 from urllib.parse import quote, urlencode
@@ -57,6 +57,16 @@ class Session:
         if method in ("PUT", "POST"):
             return msgspec.json.decode(self.send(method, PREFIX + path, body=msgspec.json.encode(given)))
         return msgspec.json.decode(self.send(method, PREFIX + path, given))
+
+    def pages(self, path: str, /, **query: object) -> Iterator[Any]:
+        """The pages of a listing that has `next_cursor`. `path` is whole, so it may be of the native API."""
+        query = {name: value for name, value in query.items() if value is not None}
+        while True:
+            page = msgspec.json.decode(self.send("GET", path, query))
+            yield page
+            if page["next_cursor"] is None:
+                return
+            query["cursor"] = page["next_cursor"]
 
     def send(self, method: str, path: str, query: Mapping[str, object] | None = None, body: bytes = b"") -> bytes:
         """Send a signed request, and return the body of its answer. Raises CommandError unless it succeeds."""

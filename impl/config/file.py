@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from impl.access.settings import read_access, read_monitoring, read_native
+from impl.admin.settings import read_audit, read_console
 from impl.archive.settings import read_archive, read_scan
 from impl.cluster.registry.settings import read_registry
 from impl.config.extras import read_grpc, read_opentelemetry
@@ -117,6 +118,8 @@ def read_settings(root: Section) -> Settings:
         native=read_native(root.section("native")),
         access=read_access(root.section("access")),
         monitoring=read_monitoring(root.section("monitoring")),
+        audit=read_audit(root.section("audit")),
+        console=read_console(root.section("console")),
         tls=_read_tls(root, nodes),
         peer_tls=_read_peer_tls(root, nodes),
         encryption=read_encryption(root.section("encryption")),

@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 
 from impl.access.settings import AccessSettings, MonitoringSettings, NativeSettings
+from impl.admin.settings import AuditSettings, ConsoleSettings
 from impl.api.http.limits import HttpLimits
 from impl.archive.settings import ArchiveSettings, ScanSettings
 from impl.cluster.registry.settings import RegistrySettings
@@ -197,6 +198,8 @@ class Settings(msgspec.Struct, frozen=True):
     monitoring: MonitoringSettings = MonitoringSettings()
     opentelemetry: OpenTelemetrySettings = OpenTelemetrySettings()
     grpc: GrpcSettings = GrpcSettings()
+    audit: AuditSettings = AuditSettings()
+    console: ConsoleSettings = ConsoleSettings()
     tls: TlsSettings | None = None
     peer_tls: PeerTlsSettings | None = None
     healing: HealingSettings = HealingSettings()

@@ -5,6 +5,7 @@ character that Python does not call printable, so also those that reverse the di
 """
 
 import json
+import re
 
 
 def printable(text: str, keep: str = "") -> str:
@@ -23,4 +24,4 @@ def printable_json(encoded: str) -> str:
 
 def brief(error: Exception) -> str:
     """An error's text without the reprs of urllib3's objects at its start."""
-    return str(error).rpartition(">: ")[2] or type(error).__name__
+    return re.split("[>)]: ", str(error))[-1] or type(error).__name__

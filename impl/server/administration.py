@@ -1,9 +1,83 @@
-"""Wires the admin API of a running node."""
+"""Wires the admin API, the audit log and the console of a running node."""
 
+import asyncio
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import Final
+
+from impl.admin.audit_log import AuditLog
 from impl.api.admin.api import DescriptionAdmin, admin_routes
+from impl.api.admin.audit import AuditAdmin
+from impl.api.admin.cluster import ClusterAdmin
+from impl.api.admin.identity import IdentityAdmin
+from impl.api.admin.limits import LimitsAdmin
+from impl.api.admin.nodes import NodesAdmin
+from impl.api.admin.oversight import Oversight
+from impl.api.admin.relay import RELAY, Relay
+from impl.api.admin.traces import TracesAdmin
+from impl.api.console.api import ConsoleApi
 from impl.api.http.routes import Route
+from impl.background import BackgroundTask, every
+from impl.cluster.registry.embedded import Cluster
+from impl.cluster.secret import Secret
+from impl.config.settings import Address, Settings
+from impl.config.tls import peer_context
+from impl.doors import RealClock, RealRandom
+from impl.node.life.opening import addresses
+from impl.node.life.running import Running
+from impl.server.process import NodeProcess
+
+AUDIT_EVERY_S: Final = 1.0
+"""How often the audit events are written that no answer waits for."""
+RELAYED_AT_ONCE_MAX: Final = 32
 
 
-def administration(*sections: object) -> tuple[Route, ...]:
-    """The routes of the admin API, unguarded. `sections` are those that belong to other parts of the server."""
-    return admin_routes((DescriptionAdmin(), *sections))
+class Administration:
+    """The administration of one node. Its `task` must be started, and `close` called."""
+
+    def __init__(self, settings: Settings, cluster: Cluster, running: Running, process: NodeProcess) -> None:
+        node, clock = running.node, RealClock()
+        self._settings = settings
+        self._addresses = addresses(settings, node.node_id)
+        self._tls = None if settings.peer_tls is None else peer_context(settings.peer_tls, is_server=False)
+        self._threads = ThreadPoolExecutor(RELAYED_AT_ONCE_MAX, "relay")  # a silent node must not block others' threads
+        self.process = process
+        self.relay = Relay(node, self._send)
+        directory = settings.audit.directory or settings.node(node.node_id).disks[0].path / "audit"
+        self._log = AuditLog(directory, settings.audit.events_max)
+        process.problems = lambda: [self._log.trouble] if self._log.trouble else []
+        self.task = BackgroundTask("audit", self._log.flush, every(clock, AUDIT_EVERY_S), rests_first=True)
+        audit = AuditAdmin(self._log, node.node_id, self.relay, clock)
+        limits = LimitsAdmin(node, self.relay, clock)
+        nodes = NodesAdmin(node, running.healer, running.liveness, process, settings, clock)
+        traces = TracesAdmin(settings.trace, running.flush, self.relay, clock)
+        whole = ClusterAdmin(node, nodes, self.relay, settings, cluster.table, clock)
+        self._sections = (DescriptionAdmin(), IdentityAdmin(node.node_id, clock), whole, nodes, limits, audit, traces)
+        self._closing = (limits.close, nodes.close, traces.close)
+        self._oversight = Oversight(
+            audit, limits, audits_objects=settings.audit.objects, has_console=settings.console.enabled
+        )
+        self.collectors = (self._log, limits)
+
+    def routes(self, *sections: object) -> tuple[Route, ...]:
+        """The routes of the admin API, unguarded. `sections` are those that need other parts of the server."""
+        return admin_routes((*self._sections, *sections), self.relay)
+
+    def around(self, routes: Sequence[Route]) -> tuple[Route, ...]:
+        """All routes of the node, audited and limited; and those of the console, which are for everybody."""
+        console = ConsoleApi(self._settings.s3.region, RealClock(), RealRandom())
+        return (*(console.routes() if self._settings.console.enabled else ()), *self._oversight.around(routes))
+
+    async def close(self) -> None:
+        """End what runs in the background, and close the audit log."""
+        for close in self._closing:
+            close()
+        self._threads.shutdown(wait=False, cancel_futures=True)
+        await self._log.close()
+
+    async def _send(self, node_id: str, body: bytes) -> bytes:
+        from impl.server.asking import ask  # late: a plain start needs no HTTP client
+
+        address, secret = Address(*self._addresses[node_id]), Secret(self._settings.auth.cluster_secret)
+        loop = asyncio.get_running_loop()
+        return await loop.run_in_executor(self._threads, ask, address, "POST", RELAY, secret, self._tls, body)

@@ -107,6 +107,7 @@ def quickstart(
     nodes: Annotated[int | None, typer.Option(min=1, max=9, metavar="N", help="How many; 1 by default.")] = None,
     host: Annotated[str | None, typer.Option(help="Where to listen; 127.0.0.1 by default.")] = None,
     port: Annotated[int | None, typer.Option(help="The first node's; by default the first free one from 8080.")] = None,
+    trace: Annotated[bool, typer.Option("--trace", help="Write traces for verify; they only ever grow.")] = False,
 ) -> None:
     """Try the server, without writing a configuration.
 
@@ -117,7 +118,7 @@ def quickstart(
     from impl.server.local_cluster import run_cluster
     from impl.server.quickstart import Wanted, greeting, prepare
 
-    place = prepare(directory, Wanted(nodes, host, port))
+    place = prepare(directory, Wanted(nodes, host, port, trace or None))
     if len(place.settings.nodes) > 1:
         raise typer.Exit(run(run_cluster(place.configuration, place.settings, greeting(place))))
     raise typer.Exit(run(serve(from_file(place.configuration, None), greeting=greeting(place))))

@@ -6,7 +6,9 @@ Logged values may come from untrusted clients: neither format lets a control cha
 
 import io
 import logging
+import re
 import sys
+from collections import deque
 from typing import Final, TextIO
 
 import msgspec
@@ -19,6 +21,22 @@ from impl.host.printable import printable, printable_json
 FORMATS: Final = ("human", "json")
 SHOWN: Final = "amberio.shown"
 """A logger whose lines are shown from level info on, whatever the configured level: the ones operators wait for."""
+RECENT_LINES_MAX: Final = 1000
+RECENT_CHARACTERS_MAX: Final = 4000
+_COLOUR: Final = re.compile(r"\x1b\[[0-9;]*m")
+_recent: deque[str] = deque(maxlen=RECENT_LINES_MAX)
+
+
+class _Remembering(logging.StreamHandler[TextIO]):
+    def format(self, record: logging.LogRecord) -> str:
+        line = super().format(record)
+        _recent.append(line[:RECENT_CHARACTERS_MAX])
+        return line
+
+
+def recent_lines() -> list[str]:
+    """The last lines that this process has logged, without colours."""
+    return [_COLOUR.sub("", line) for line in tuple(_recent)]
 
 
 def set_up(settings: LoggingSettings, node_id: str) -> structlog.stdlib.BoundLogger:
@@ -44,7 +62,7 @@ def set_up(settings: LoggingSettings, node_id: str) -> structlog.stdlib.BoundLog
         wrapper_class=structlog.stdlib.BoundLogger,
         cache_logger_on_first_use=True,
     )
-    handler = logging.StreamHandler(sys.stderr)
+    handler = _Remembering(sys.stderr)
     handler.setFormatter(
         structlog.stdlib.ProcessorFormatter(
             foreign_pre_chain=shared,

@@ -26,6 +26,8 @@ from impl.access.iam.directory import Directory
 from impl.access.keys_file import LOOKS_EVERY_S, KeysFile
 from impl.access.keys_file import read as read_keys
 from impl.access.settings import anonymous_access
+from impl.api.admin.buckets import BucketsAdmin
+from impl.api.admin.configuration import ConfigurationAdmin
 from impl.api.admin.encryption import EncryptionAdmin
 from impl.api.admin.lifecycle import LifecycleAdmin
 from impl.api.archive import ArchiveApi
@@ -72,13 +74,14 @@ from impl.node.life.start import start_node
 from impl.protocol.placement import Site
 from impl.server import logging as logs
 from impl.server import peer_listener
-from impl.server.administration import administration
+from impl.server.administration import Administration
 from impl.server.courier import RealCourier
 from impl.server.extras import Extras
+from impl.server.process import NodeProcess
 from impl.server.receiving import receive
 from impl.server.reloading import Reloads
 from impl.server.sharing import Shared, share
-from impl.server.stopping import StopSignals, first_of
+from impl.server.stopping import RESTART, StopSignals, first_of
 from impl.storage.layout import replacement
 
 YOUNG_OBJECTS_MAX = 10_000
@@ -168,7 +171,7 @@ def run(main: Coroutine[Any, Any, int]) -> int:
 async def serve(start: Start, direct: bool = True, may_migrate: bool = True, greeting: str = "") -> int:
     """Run the node until it has stopped, in the steps of `StopSignals`. Raises AmberioError if it cannot start.
 
-    `greeting` is printed once the node serves. Returns the exit code: 1 if a disk failed.
+    `greeting` is printed once the node serves. Returns the exit code: 1 if a disk failed; or RESTART.
     """
     settings, me, cluster = start.settings, start.me, start.agreed.cluster
     log = logs.set_up(settings.logging, me.node_id)
@@ -193,6 +196,7 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
     if node is None:
         return 0
     extras, process = Extras(settings), ProcessMetrics(RealClock())
+    admin = Administration(settings, cluster, node, NodeProcess(start.shared.configuration, reloads, stop))
     try:
         cluster_keys = ClusterKeys(node.node, _master_keys(settings))
         rotation = Rotation(node.node, cluster_keys, RealClock(), settings.encryption.rotation_grace_s)
@@ -209,14 +213,20 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
             node.node, settings.s3, verifier, RealClock(), iam=iam.handle, encryption=encryption, writers=writers
         )
         node.run(s3.jobs(RealCourier()))
-        guard = Guard(node.node, verifier, RealClock(), settings.native, settings.monitoring, s3.bucket_guard)
-        apis = ClientApis(
-            api,
-            s3 if settings.s3.enabled else None,
-            guard,
-            administration(EncryptionAdmin(rotation), LifecycleAdmin(s3.buckets)),
+        quotas = s3.buckets.quotas
+        guard = Guard(
+            node.node, verifier, RealClock(), settings.native, settings.monitoring, s3.bucket_guard, quotas=quotas
         )
-        listener, *for_nodes = await _listen(start, node, apis, reloads, direct, extras=extras, process=process)
+        admin_routes = admin.routes(
+            BucketsAdmin(node.node, quotas, RealRandom()),
+            ConfigurationAdmin(node.node, cluster_keys, RealRandom()),
+            EncryptionAdmin(rotation),
+            LifecycleAdmin(s3.buckets),
+        )
+        apis = ClientApis(api, s3 if settings.s3.enabled else None, guard, admin_routes)
+        listener, *for_nodes = await _listen(
+            start, node, apis, reloads, direct, extras=extras, process=process, admin=admin
+        )
         if certificate is not None and me.tls_bind_addr is not None:
             await listener.add_tls(me.tls_bind_addr.host, me.tls_bind_addr.port, certificate.context)
         if me.grpc_bind_addr is not None:
@@ -231,7 +241,7 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
         if greeting:
             print(greeting, flush=True)
         beside = _beside(reloads, keys, process, RealClock())
-        beside += (rotation.task,)
+        beside += (rotation.task, admin.task)
         for task in beside:
             task.start()
         node.background.watch(*beside, *(each.time_limits for each in (listener, *for_nodes)))
@@ -252,9 +262,10 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
             await other.drain(0)
     finally:
         await extras.close()
+        await admin.close()
         await node.close()
     log.info("stopped")
-    return 1 if node.failed.is_set() else 0
+    return 1 if node.failed.is_set() else RESTART if stop.restarts else 0
 
 
 def _beside(reloads: Reloads, keys: KeysFile, process: ProcessMetrics, clock: Clock) -> tuple[BackgroundTask, ...]:
@@ -360,6 +371,7 @@ async def _listen(
     *,
     extras: Extras,
     process: ProcessMetrics,
+    admin: Administration,
 ) -> tuple[Listener, ...]:
     """The listener for clients, and the one for nodes if they have their own port."""
     settings, me, cluster = start.settings, start.me, start.agreed.cluster
@@ -372,10 +384,11 @@ async def _listen(
         return sum(edge.in_flight for edge in edges) + len(extras.grpc_metrics.calls)
 
     membership = MembershipApi(me.node_id, cluster.node_ids, start.shared, node.liveness, in_flight, door)
-    collectors = (metrics, process, extras.grpc_metrics, _health(node), reloads, *node.collectors)
+    collectors = (metrics, process, extras.grpc_metrics, _health(node), reloads, *admin.collectors, *node.collectors)
+    admin.process.collectors, admin.process.in_flight = collectors, in_flight
     internal = InternalApi(node.replica, node.healer, door, cluster.wanted.total_slots)
-    routes = all_routes(node, apis, (*internal.routes(), *membership.routes()), collectors)
-    routes = extras.with_spans(routes, me.node_id, cluster.cluster_id)
+    routes = all_routes(node, apis, (*internal.routes(), *membership.routes(), *admin.relay.routes(door)), collectors)
+    routes = extras.with_spans(admin.around(routes), me.node_id, cluster.cluster_id)
     request_ids = f"{me.node_id}-{node.node.incarnation}-"
     if me.peer_bind_addr is not None:
         routes, for_nodes = peer_listener.split(routes)
@@ -427,7 +440,9 @@ def _wanted(settings: Settings) -> Wanted:
 
 
 def leave(code: int) -> NoReturn:
-    """Exit without waiting for threads that are blocked by a silent archive."""
+    """Exit without waiting for threads that are blocked by a silent archive. For RESTART, run the program again."""
+    if code == RESTART:
+        os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
     for late in (signal.SIGTERM, signal.SIGINT):
         signal.signal(late, signal.SIG_IGN)  # the loop's handlers are gone; keep the exit code
 

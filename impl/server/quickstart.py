@@ -18,6 +18,7 @@ import msgspec
 
 from impl.access.credentials import Credential
 from impl.access.credentials import load as load_keys
+from impl.api.console.api import PREFIX as CONSOLE
 from impl.config.file import load
 from impl.config.settings import Address, Settings
 from impl.errors import ConfigError
@@ -36,6 +37,7 @@ initial_cluster:
 auth: {{cluster_secret: {secret}}}
 s3: {{credentials_file: {keys}}}
 logging: {{level: warning}}
+trace: {{enabled: {trace}, directory: {traces}}}
 """
 KEYS: Final = """\
 # Made by quickstart. A key is added or taken away here, while the server runs, too.
@@ -50,6 +52,7 @@ class Wanted(msgspec.Struct, frozen=True):
     nodes: int | None = None
     host: str | None = None
     port: int | None = None
+    trace: bool | None = None
 
 
 class Place(msgspec.Struct, frozen=True):
@@ -82,6 +85,7 @@ def greeting(place: Place) -> str:
     others = f" (also {', '.join(urls[1:])})" if urls[1:] else ""
     lines = [
         f"Amberio serves S3 at {urls[0]}{others}",
+        *([f"Its console is at {urls[0]}{CONSOLE}"] if place.settings.console.enabled else []),
         f"Data, keys and configuration are in {place.directory}. Ctrl-C ends it, the same command starts it again.",
     ]
     if (credential := _root_key(place.settings)) is None:
@@ -117,7 +121,13 @@ def _configuration(directory: Path, file: Path, wanted: Wanted) -> str:
     )
     secret = json.dumps(secrets.token_hex(20))
     return CONFIGURATION.format(
-        program=PROGRAM, file=file, nodes=nodes, secret=secret, keys=_quoted(directory / "keys.yaml")
+        program=PROGRAM,
+        file=file,
+        nodes=nodes,
+        secret=secret,
+        keys=_quoted(directory / "keys.yaml"),
+        trace=json.dumps(bool(wanted.trace)),
+        traces=_quoted(directory / "traces"),
     )
 
 
@@ -182,6 +192,7 @@ def _compare(file: Path, settings: Settings, wanted: Wanted) -> None:
         ("nodes", wanted.nodes, len(settings.nodes)),
         ("host", wanted.host, first.host),
         ("port", wanted.port, first.port),
+        ("trace", wanted.trace, settings.trace.enabled),
     ):
         if given is not None and given != there:
             raise ConfigError(

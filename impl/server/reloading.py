@@ -42,6 +42,8 @@ class Reloads(Collector):
     ) -> None:
         self.settings = settings
         """The settings as last accepted; those that no part covers only take effect after a restart."""
+        self.refusals: dict[str, str] = {}
+        """Why the last load of a part was refused, by its name."""
         self._started_with = settings
         self._reread = reread
         self._log = log
@@ -80,6 +82,10 @@ class Reloads(Collector):
                     is_accepted &= await self._load(part)
             return is_accepted
 
+    def restart_needed(self) -> list[str]:
+        """The settings that have changed since the start, and that no part applies."""
+        return [key for key in changes(self._started_with, self.settings) if not self._covers(key)]
+
     async def _reload_settings(self) -> bool:
         if self._reread is None:
             return True
@@ -88,7 +94,7 @@ class Reloads(Collector):
 
     def _take_over(self, settings: Settings) -> None:
         self.settings = settings
-        if changed := [key for key in changes(self._started_with, settings) if not self._covers(key)]:
+        if changed := self.restart_needed():
             self._log.warning("restart needed", changed=", ".join(changed))
 
     def _covers(self, key: str) -> bool:
@@ -102,7 +108,9 @@ class Reloads(Collector):
             reasons = str(error).splitlines() if isinstance(error, AmberioError) else [repr(error)]
             for reason in reasons:
                 self._log.error("reload refused", part=part.name, reason=reason, action="kept what was loaded before")
+            self.refusals[part.name] = "; ".join(reasons)
             return False
+        self.refusals.pop(part.name, None)
         self._results[part.name, "loaded"] += 1
         self._log.info("reloaded", part=part.name)
         return True

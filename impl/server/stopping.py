@@ -12,6 +12,8 @@ from collections.abc import Callable
 from typing import Final
 
 STANDARD_INPUT: Final = 0
+RESTART: Final = -1
+"""Instead of an exit code: the process is to run its program again."""
 
 
 class StopSignals:
@@ -21,6 +23,13 @@ class StopSignals:
         self.leave = asyncio.Event()
         self.close = asyncio.Event()
         self.cut = asyncio.Event()
+        self.restarts = False
+
+    def restart(self) -> None:
+        """Stop as after SIGTERM, in order to start again. A signal, before or after this, still ends the process."""
+        if not self.leave.is_set():
+            self.restarts = True
+            self.leave.set()
 
     def listen(self, reload: Callable[[], None] | None = None) -> None:
         """Handle SIGTERM and SIGINT with `receive`, and SIGHUP with `reload`.
@@ -42,6 +51,7 @@ class StopSignals:
 
     def receive(self, number: signal.Signals) -> None:
         """Begin the next step."""
+        self.restarts = False
         following = next((step for step in (self.leave, self.close, self.cut) if not step.is_set()), None)
         if following is not None:
             following.set()

@@ -160,7 +160,9 @@ class _Lookup:
         needs_records = any(limit.arns for limit in session.limits)
         found = await self.account(account_id(parent.account)) if needs_records else None
         principal = principals.of_session(found or Account(parent.account), parent, session)
-        return Identity("", principal.account, principal.is_root and not principal.limits, principal)
+        return Identity(
+            "", principal.account, principal.is_root and not principal.limits, principal, origin=session.origin
+        )
 
     async def _entity(self, kind: type[E], reference: Reference) -> tuple[Account, E]:
         account = await self.account(account_id(reference.account))

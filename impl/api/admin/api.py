@@ -5,10 +5,19 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
+from impl.api.admin.audit import AuditAdmin
+from impl.api.admin.buckets import BucketsAdmin
+from impl.api.admin.cluster import ClusterAdmin
+from impl.api.admin.configuration import ConfigurationAdmin
 from impl.api.admin.encryption import EncryptionAdmin
 from impl.api.admin.endpoints import Endpoint, endpoint, endpoints_of
+from impl.api.admin.identity import IdentityAdmin
 from impl.api.admin.lifecycle import LifecycleAdmin
+from impl.api.admin.limits import LimitsAdmin
+from impl.api.admin.nodes import NodesAdmin
 from impl.api.admin.openapi import document
+from impl.api.admin.relay import Relay
+from impl.api.admin.traces import TracesAdmin
 from impl.api.guard import ADMIN
 from impl.api.http.exchange import Operation
 from impl.api.http.routes import Route
@@ -24,6 +33,14 @@ class DescriptionAdmin:
 
 
 SECTIONS: Final[tuple[type, ...]] = (
+    IdentityAdmin,
+    ClusterAdmin,
+    NodesAdmin,
+    BucketsAdmin,
+    LimitsAdmin,
+    AuditAdmin,
+    TracesAdmin,
+    ConfigurationAdmin,
     DescriptionAdmin,
     EncryptionAdmin,
     LifecycleAdmin,
@@ -33,13 +50,17 @@ SECTIONS: Final[tuple[type, ...]] = (
 ENDPOINTS: Final = tuple(each for section in SECTIONS for each in endpoints_of(section))
 
 
-def admin_routes(sections: Sequence[object]) -> tuple[Route, ...]:
+def admin_routes(sections: Sequence[object], relay: Relay) -> tuple[Route, ...]:
     """The routes of these objects, whose classes are among SECTIONS."""
     operations: dict[str, dict[str, Operation]] = {}
     for section in sections:
         assert type(section) in SECTIONS, f"{type(section).__name__} would be neither documented nor tested"
         for each in endpoints_of(type(section)):
-            operation = Operation(_metric(each), partial(each.handle, section), each.right)
+            run = getattr(section, each.function.__name__)
+            if "node" in each.parameters:
+                relay.offer(run)
+                run = partial(relay.call, run)
+            operation = Operation(_metric(each), partial(each.handle, run), each.right)
             operations.setdefault(each.pattern, {})[each.method] = operation
     return tuple(Route(pattern, by_method) for pattern, by_method in operations.items())
 

@@ -5,7 +5,8 @@
         async def put_quota(self, asked: NewQuota) -> Quota: ...
 
 `asked` is one struct, filled from the URL's path, its query and the JSON body; leave it out if there is no input. A
-parameter `request` receives the HTTP request. The result is sent as JSON, unless it is an `Answer`.
+parameter `request` receives the HTTP request. The result is sent as JSON, unless it is an `Answer`. An operation with
+`{node}` in its path runs on that node (`relay.py`).
 """
 
 import inspect
@@ -23,7 +24,8 @@ from impl.api.http.exchange import Answer, Request, Right, json_answer, read_bod
 from impl.errors import InvalidArgument
 
 PREFIX: Final = "/_admin/v1"
-BODY_BYTES_MAX: Final = 1024 * 1024
+BODY_BYTES_MAX: Final = 32 * 1024 * 1024
+"""For root keys, which restore backups; other keys may send a 32nd of it."""
 NO_STORE: Final = ("Cache-Control", "no-store")
 _PARAMETER: Final = re.compile(r"\{(\w+)\}")
 
@@ -63,16 +65,17 @@ class Endpoint:
         is_on_bucket = any(action.startswith("s3:") for action in self.needs)
         return Right(self.needs, self._in_path(request)["bucket"] if is_on_bucket else "")
 
-    async def handle(self, section: object, request: Request) -> Answer:
-        """Call the function as a method of `section`. Raises InvalidArgument if the input does not fit its type."""
+    async def handle(self, run: Callable[..., Awaitable[object]], request: Request) -> Answer:
+        """Answer with `run`, which stands for the bound function. Raises InvalidArgument if the input does not fit."""
         given: dict[str, object] = {"request": request} if "request" in self.types else {}
         if "asked" in self.types:
             given["asked"] = await self._asked(request)
-        result = await self.function(section, **given)
+            request.details = _without_texts(given["asked"])
+        result = await run(**given)
         return result if isinstance(result, Answer) else json_answer(200, result, (NO_STORE,))
 
     async def _asked(self, request: Request) -> object:
-        body = await read_body(request, BODY_BYTES_MAX)
+        body = await read_body(request, BODY_BYTES_MAX if request.identity.root else BODY_BYTES_MAX // 32)
         query = arguments.query_arguments(request.query)
         in_query = {name: value for name, value in query.items() if not name.lower().startswith("x-amz-")}
         try:
@@ -101,3 +104,9 @@ def endpoint(method: str, path: str, name: str, needs: tuple[str, ...] | None = 
 def endpoints_of(section: type) -> Iterator[Endpoint]:
     """The operations that a class declares, in their order."""
     return (member.endpoint for member in vars(section).values() if hasattr(member, "endpoint"))
+
+
+def _without_texts(asked: Any) -> str:
+    """The numbers and flags of an input, for the audit log. A text might be a secret."""
+    fields = msgspec.structs.asdict(asked).items()
+    return " ".join(f"{name}={value}".lower() for name, value in fields if isinstance(value, int | float))

@@ -15,7 +15,7 @@ import structlog
 from impl.api.http.admission import network_of
 from impl.api.http.body import BodyStream
 from impl.api.http.edge import Edge
-from impl.api.http.exchange import BodyPieces, Operation, Request, answer_to
+from impl.api.http.exchange import UNKNOWN_LENGTH, BodyPieces, Operation, Request, answer_to
 from impl.api.http.pace import Pace
 from impl.api.http.parse import RequestReader
 from impl.api.http.render import head_bytes
@@ -338,12 +338,14 @@ class Connection(asyncio.Protocol):
                 self._write(piece)
                 if not await self.writable():
                     return
-            if left != 0:
+            if left != 0 and length != UNKNOWN_LENGTH:
                 raise RuntimeError(f"the body of {request.path} has {length - left} bytes instead of {length}")
         except Exception as error:
             log.error("answer cut short", path=request.path, request_id=request.request_id, error=repr(error))
             self.abort()
         finally:
+            if length == UNKNOWN_LENGTH:  # how long a client listens is no latency
+                self._started_s = self._edge.clock.monotonic_s()
             await pieces.aclose()  # type: ignore[attr-defined]  # all our iterators are generators
 
     async def writable(self) -> bool:

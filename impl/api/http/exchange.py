@@ -10,10 +10,11 @@ import msgspec
 import structlog
 
 from impl.access.bucket import Bucket
-from impl.access.credentials import ANONYMOUS
+from impl.access.credentials import ANONYMOUS, Identity
 from impl.access.denials import Denied
 from impl.api.http.body import BodyStream
 from impl.api.node_face import Written
+from impl.client import is_account
 from impl.errors import AmberioError, InternalError, MethodNotAllowed, TooLarge
 from impl.host.printable import printable, printable_json
 
@@ -22,6 +23,8 @@ BodyPieces = AsyncIterator[bytes | memoryview]
 
 JSON_TYPE: Final = ("Content-Type", "application/json; charset=utf-8")
 METHODS: Final = ("GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "OPTIONS")
+UNKNOWN_LENGTH: Final = -1
+"""The length of a stream of events, which ends with its connection. Not for the direct path."""
 
 log = structlog.get_logger(__name__)
 
@@ -45,29 +48,14 @@ class Request:
     itself must refuse the request; the connection is closed after the answer.
 
     For the metrics, an API may set `operation` to a more precise name than its route has, and `error_code` to the code
-    of the error. Both come from a bounded set.
+    of the error. Both come from a bounded set. For the audit log, it sets `resource` if the path does not name that,
+    and `details` to arguments that hold no secret.
     """
 
     __slots__ = (
-        "account",
-        "body",
-        "bucket",
-        "error_code",
-        "headers",
-        "identity",
-        "is_tls",
-        "keep_alive",
-        "may",
-        "method",
-        "operation",
-        "path",
-        "query",
-        "refusal",
-        "request_id",
-        "source_ip",
-        "span",
-        "version",
-        "written",
+        "account", "admit", "body", "bucket", "details", "error_code", "headers", "identity", "is_tls",
+        "keep_alive", "may", "method", "operation", "path", "query", "refusal", "request_id", "resource", "source_ip",
+        "span", "version", "written",
     )  # fmt: skip
 
     def __init__(self, method: str, path: str, query: str, headers: dict[bytes, bytes], request_id: str) -> None:
@@ -91,6 +79,15 @@ class Request:
         """What a PutObject, DeleteObject or CreateBucket did. gRPC reports more of it than S3's answers have."""
         self.operation: str | None = None
         self.error_code: str | None = None
+        self.admit: Callable[[Identity], None] | None = None
+        self.resource = self.details = ""
+
+    def signed_by(self, identity: Identity) -> None:
+        """Record who sent the request, once that is verified. Raises RateLimited if `admit` does."""
+        self.identity, self.account = identity, identity.owner
+        is_account(self.account)
+        if self.admit is not None and identity.access_key_id:
+            self.admit(identity)
 
     def header(self, name: bytes) -> str | None:
         """The value of a header, by its lower-case name, or None."""

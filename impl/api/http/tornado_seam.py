@@ -14,7 +14,7 @@ from tornado import httputil, web
 from tornado.routing import Matcher, PathMatches, Rule
 
 from impl.api.http.connection import Connection
-from impl.api.http.exchange import METHODS, Answer, Operation, Request, answer_to, error_answer
+from impl.api.http.exchange import METHODS, UNKNOWN_LENGTH, Answer, Operation, Request, answer_to, error_answer
 from impl.api.http.render import BODILESS
 from impl.api.http.routes import Route
 from impl.errors import MalformedRequest, MethodNotAllowed, NoSuchRoute
@@ -96,7 +96,7 @@ class OperationHandler(web.RequestHandler):
         self.set_status(answer.status)
         for name, value in answer.headers:
             self.add_header(name, value)
-        if answer.status not in BODILESS:
+        if answer.status not in BODILESS and answer.length != UNKNOWN_LENGTH:
             self.set_header("Content-Length", str(answer.length))
         if isinstance(answer.body, bytes):
             self.finish(answer.body or None)

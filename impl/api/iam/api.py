@@ -24,7 +24,6 @@ from impl.api.iam.wire import Parameters, Result, as_json, as_xml
 from impl.api.node_face import Node
 from impl.api.s3.path_queues import PathQueues
 from impl.api.s3.wire import error_answers
-from impl.client import is_account
 from impl.errors import AmberioError, Overloaded
 
 BODY_BYTES_MAX: Final = 256 * 1024
@@ -35,6 +34,8 @@ SERVICES: Final = (
 )
 """The prefix of each action in policies."""
 
+_AUDITED: Final = ("Name", "Arn", "AccessKeyId", "VersionId", "Status", "Tenant", "PermissionsBoundary")
+"""How the names of the parameters end that go into the audit log; none of them is a secret."""
 _READS: Final = ("Get", "List", "Simulate", "Assume", "Decode")
 _LEFT_TO_SESSIONS: Final = {
     "sts:GetSessionToken": ("sts:GetCallerIdentity", "sts:AssumeRole"),
@@ -95,12 +96,13 @@ class IamApi:
         if name not in SERVICES:
             raise InvalidAction(f"The action {name[:80]} is not offered here.")
         request.operation = f"{_endpoint(name)}_{re.sub('(?<=[a-z])(?=[A-Z])|(?<=.)(?=[A-Z][a-z])', '_', name).lower()}"
+        request.resource = parameters.shown(_AUDITED)
         now_s, identity = self._directory.clock.now_ms() // 1000, ANONYMOUS
         if name != "AssumeRoleWithWebIdentity":
             identity = await self._verifier.verify_query(request.method, request.query, request.headers, body, now_s)
             if identity.anonymous:
                 raise MissingAuthenticationToken("Request is missing Authentication Token")
-        is_account(identity.owner)
+        request.signed_by(identity)
         seen = {header: value for header in ("referer", "user-agent") if (value := request.header(header.encode()))}
         properties = RequestProperties(request.source_ip, request.is_tls, now_s, seen, {})
         action, random = f"{SERVICES[name]}:{name}", self._directory.random

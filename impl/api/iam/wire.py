@@ -72,6 +72,10 @@ class Parameters:
             raise ValidationError("A parameter is given twice; give it once.")
         return cls({name: value for name, value in pairs if not name.startswith("X-Amz-")})
 
+    def shown(self, endings: tuple[str, ...]) -> str:
+        """The parameters whose names end so, for a log. They do not count as read."""
+        return " ".join(f"{name}={value[:200]}" for name, value in self._given.items() if name.endswith(endings))
+
     def text(self, name: str, default: str | None = None) -> str:
         """A parameter; without a `default` it is required."""
         self._read.add(name)

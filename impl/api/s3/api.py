@@ -39,7 +39,6 @@ from impl.api.s3.wire.errors import AccessDenied, S3Error
 from impl.api.s3.wire.names import Target, bucket_of_host, check_key, target
 from impl.api.s3.wishes import moved_to_query
 from impl.api.writers import Writers
-from impl.client import is_account
 from impl.config.settings import S3Settings
 from impl.doors import Clock
 from impl.errors import AmberioError
@@ -176,12 +175,13 @@ class S3Api:
         headers = moved_to_query(arguments) | headers
         row = operation_of(request, about, headers, arguments)
         request.operation = row.metric
+        if self._settings.domains:
+            request.resource = _as_path(about)
         if row.place == FORM:
             call = await self._form_call(request, about)
         else:
             call = Call(request, about, arguments, headers, await self._verified(request))
-        is_account(call.verified.identity.owner)
-        request.account = call.verified.identity.owner
+        request.signed_by(call.verified.identity)
         given = call.headers
         if row.name in locks.IN_DOCUMENT:
             call = await self._with_lock_document(call, row)
@@ -215,6 +215,7 @@ class S3Api:
         now_s = self._clock.now_ms() / 1000
         form = await form_upload.begin(request, self._verifier, about.bucket, PUT_BYTES_MAX, now_s)
         about = Target(about.bucket, check_key(form.form.key))
+        request.resource = _as_path(about)
         return Call(request, about, {}, form.headers, form.verified, form=form)
 
     async def _with_lock_document(self, call: Call, row: Row) -> Call:
@@ -238,6 +239,10 @@ class S3Api:
             return self._handlers
         node = checked_view(self._node, admitted.deferred)
         return Handlers(node, self._buckets, self._clock, self._settings.part_bytes_min, self._keys)
+
+
+def _as_path(about: Target) -> str:
+    return "/" + "/".join(filter(None, (about.bucket, about.key)))
 
 
 def _answers_instead_of_continue(request: Request) -> bool:

@@ -16,6 +16,7 @@ from impl.access.bucket import START, Bucket, Documents
 from impl.access.credentials import KeyRing
 from impl.api.http.exchange import Answer
 from impl.api.node_face import ObjectNode
+from impl.api.quotas import Quotas
 from impl.api.s3.bucket import listing
 from impl.api.s3.bucket.bucket_guard import BucketGuard
 from impl.api.s3.call import Call, owner_of, xml_answer
@@ -51,6 +52,7 @@ class Buckets:
     def __init__(self, node: ObjectNode, clock: Clock, region: str, keys: KeyRing, writers: Writers) -> None:
         self.writers = writers
         self.guard = BucketGuard(node)
+        self.quotas = Quotas(node, clock)
         self.changes = PathQueues()
         self._node = node
         self._clock = clock

@@ -139,6 +139,7 @@ class Multipart:
 
     async def _store(self, call: Call, number: int, body: CheckedBody) -> Stored:
         upload_id = call.arguments["uploadId"]
+        await self._buckets.quotas.reserve(call.found, None, body.size_bytes or 0)
         stored = await self._keys.encryption.store(call.path, body, call.data_key, 0, number)
         stored = msgspec.structs.replace(stored, etag=call.data_key.etag(body.md5) if call.data_key else body.md5)
         await self._node.write(
@@ -198,6 +199,7 @@ class Multipart:
             raise
         sizes = [head.size_bytes for head in parts]
         _check_sizes(call, listed, sizes, self._part_bytes_min)
+        await self._buckets.quotas.reserve(call.found, call.path, 0)  # its parts count already
         etag = checksums.multipart_etag([bytes.fromhex(head.etag or "") for head in parts])
         checksum = upload_checksums.whole(call.headers, upload_checksums.kind_of(upload), listed, parts)
         refs: tuple[PartRef, ...] = tuple(ref for head in parts for ref in head.parts)

@@ -94,6 +94,7 @@ class Objects:
             whole = await body.read_all(inline_bytes_max)
             if len(whole) == body.announced_bytes:
                 return Stored(whole, (), len(whole), body.md5)
+        await self._buckets.quotas.reserve(call.found, call.path, body.size_bytes or 0)  # before the bytes take space
         stored = await self.keys.encryption.store(call.path, body, call.data_key, inline_bytes_max)
         return msgspec.structs.replace(stored, etag=body.md5)
 
@@ -116,6 +117,7 @@ class Objects:
         if call.data_key is not None:
             write_id = covering_encryption(call, write_id)
             stored, attributes = await self.keys.enveloped(call.data_key, stored, attributes)
+        await self._buckets.quotas.reserve(call.found, call.path, stored.size_bytes)
         await self._buckets.guard.check(call)
         if call.found.is_versioned:
             versions.check_room(await self._node.head(call.path), len(stored.parts), write_id)

@@ -31,6 +31,7 @@ NODE_ERRORS: Final[dict[type[AmberioError], Row]] = {
     node.Deleted: Row("NoSuchKey", 404),
     node.PreconditionFailed: Row("PreconditionFailed", 412),
     node.TooLarge: Row("EntityTooLarge", 400),
+    node.QuotaExceeded: Row("QuotaExceeded", 403),  # as in Ceph; AWS has no quotas
     node.RangeNotSatisfiable: Row("InvalidRange", 416),
     node.HeaderTooLarge: Row("RequestHeaderSectionTooLarge", 400),
     node.NotYetBuilt: Row("NotImplemented", 501),

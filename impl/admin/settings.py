@@ -1,0 +1,35 @@
+"""The sections `audit` and `console` of the configuration."""
+
+from pathlib import Path
+
+import msgspec
+
+from impl.config.section import Section
+
+
+class AuditSettings(msgspec.Struct, frozen=True):
+    """A node keeps its newest `events_max` events of each kind, by default on its first disk.
+
+    `objects`: record writes and deletes of objects, too.
+    """
+
+    objects: bool = False
+    events_max: int = 100_000
+    directory: Path | None = None
+
+
+class ConsoleSettings(msgspec.Struct, frozen=True):
+    """Whether the node serves the console."""
+
+    enabled: bool = True
+
+
+def read_audit(section: Section) -> AuditSettings:
+    """Read the section `audit`."""
+    events_max = section.integer("events_max", AuditSettings().events_max, low=10, high=1_000_000)
+    return AuditSettings(section.boolean("objects", False), events_max, section.path("directory", ""))
+
+
+def read_console(section: Section) -> ConsoleSettings:
+    """Read the section `console`."""
+    return ConsoleSettings(section.boolean("enabled", True))

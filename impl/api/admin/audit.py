@@ -1,0 +1,118 @@
+"""Which requests are audited, what is recorded of them, and the operations that read the audit log."""
+
+import re
+from contextlib import suppress
+from functools import cache
+from typing import Final
+from urllib.parse import unquote
+
+import msgspec
+
+from impl.admin.audit_log import AuditEvent, AuditLog, AuditQuery, Kind, newest
+from impl.api.admin.endpoints import endpoint
+from impl.api.admin.relay import Relay
+from impl.api.http.exchange import Answer, ErrorBody, Request
+from impl.cluster.secret import PROOF
+from impl.doors import Clock
+
+TEXT_CHARACTERS_MAX: Final = 1200
+_ONLY_READS: Final = re.compile(
+    r"(iam|admin)_(get|list|simulate|explain)_.*|sts_(get_caller_identity|get_access_key_info|decode_.*)"
+    r"|s3_select_object_content|internal_(admin|heads)"
+)
+"""Operations that are posted, but change nothing; or that the node which relays them has recorded."""
+_ON_OBJECTS: Final = re.compile(
+    r"put|delete|iceberg_.*|internal_part_put|archive_(put|restore)"
+    r"|s3_((put|post|copy|delete|restore)_objects?(_tagging)?|\w+_multipart_upload|upload_part(_copy)?)"
+)
+_CLAIMED_KEY: Final = re.compile(r"(?:Credential=|AWSAccessKeyId=|^AWS )([\w.+@-]{1,128})")
+_VERSION: Final = re.compile(r"\bversion(?:Id)?=[^&]*")
+
+
+@cache
+def kind_of_write(operation: str) -> Kind | None:
+    """What a request with a method that writes is recorded as. An operation that is not known here is a change."""
+    return None if _ONLY_READS.fullmatch(operation) else "object" if _ON_OBJECTS.fullmatch(operation) else "change"
+
+
+class AuditPage(msgspec.Struct, frozen=True):
+    """Events, newest first. Those of the nodes in `missing` could not be read, for the reason given."""
+
+    events: list[AuditEvent]
+    next_cursor: str | None
+    missing: dict[str, str]
+
+
+class NodeAuditQuery(AuditQuery, frozen=True, kw_only=True):
+    """A query of one node's audit log."""
+
+    node: str
+
+
+class AuditAdmin:
+    """Records this node's requests, and reads the logs of all nodes."""
+
+    def __init__(self, log: AuditLog, node_id: str, relay: Relay, clock: Clock) -> None:
+        self._log = log
+        self._node_id = node_id
+        self._relay = relay
+        self._clock = clock
+
+    @endpoint("GET", "/audit", "ListAuditEvents")
+    async def of_cluster(self, asked: AuditQuery) -> AuditPage:
+        """A page of the audit events of all nodes."""
+        fields = msgspec.structs.asdict(asked)
+        found, missing = await self._relay.call_all(self.of_node, lambda node: NodeAuditQuery(node=node, **fields))
+        events = newest([event for events in found.values() for event in events], asked.limit)
+        return AuditPage(events, events[-1].id if len(events) == asked.limit else None, missing)
+
+    @endpoint("GET", "/nodes/{node}/audit", "ListNodeAuditEvents", needs=("admin:ListAuditEvents",))
+    async def of_node(self, asked: NodeAuditQuery) -> list[AuditEvent]:
+        """The newest audit events of one node."""
+        return await self._log.find(asked)
+
+    async def record(self, kind: Kind, operation: str, request: Request, answer: Answer) -> None:
+        """Record a request before it is answered, unless it certainly had no effect and was no denial."""
+        headers = dict(answer.headers)
+        if kind == "denial":
+            if operation.startswith("internal_") and PROOF not in request.headers:
+                return  # that is how a node asks for a challenge
+        elif answer.status >= 400 and not _may_have_happened(answer.status, headers.get("x-amberio-outcome")):
+            return
+        identity = request.identity
+        event = AuditEvent(
+            time_ms=self._clock.now_ms(),
+            kind=kind,
+            node=self._node_id,
+            request_id=request.request_id,
+            operation=operation,
+            resource=(request.resource or unquote(request.path))[:TEXT_CHARACTERS_MAX],
+            status=answer.status,
+            error=request.error_code or _code_in(answer),
+            principal="" if identity.anonymous else identity.arn,
+            account=identity.owner,
+            access_key_id=identity.access_key_id or _claimed_key(request),
+            source_ip=request.source_ip,
+            details=(request.details or " ".join(_VERSION.findall(request.query)))[:TEXT_CHARACTERS_MAX],
+            denial=headers.get("x-amberio-denial", ""),
+        )
+        if kind == "change":
+            await self._log.add_durably(event)
+        else:
+            self._log.add(event)
+
+
+def _may_have_happened(status: int, outcome: str | None) -> bool:
+    return outcome == "unknown" or (outcome is None and status in (500, 503))
+
+
+def _code_in(answer: Answer) -> str:
+    if answer.status >= 400 and isinstance(answer.body, bytes):
+        with suppress(msgspec.DecodeError):
+            return msgspec.json.decode(answer.body, type=ErrorBody).error.code
+    return ""
+
+
+def _claimed_key(request: Request) -> str:
+    found = _CLAIMED_KEY.search(request.header(b"authorization") or request.query)
+    return found[1] if found else (request.header(b"x-access-key") or "")[:128]

@@ -1,0 +1,102 @@
+"""The buckets of all accounts, their usage and their quotas."""
+
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from impl.access.bucket import START, Bucket, Quota, Versioning
+from impl.api import arguments
+from impl.api.admin.endpoints import endpoint
+from impl.api.bucket_registers import change_bucket, read_bucket
+from impl.api.node_face import ObjectNode
+from impl.api.quotas import Quotas, Usage
+from impl.doors import Random
+from impl.errors import NeverWritten
+
+PAGE: Final = 100
+
+
+class BucketsQuery(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """`cursor` is from the last page."""
+
+    cursor: str | None = None
+
+
+class BucketItem(msgspec.Struct, frozen=True):
+    """A bucket. `owner` is an account, or "" for none."""
+
+    bucket: str
+    owner: str
+    created_ms: int
+    versioning: Versioning
+    quota: Quota
+
+
+class BucketsPage(msgspec.Struct, frozen=True):
+    """Buckets, by name."""
+
+    items: list[BucketItem]
+    next_cursor: str | None
+
+
+class UsageQuery(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """`fresh`: list even a large bucket that was measured a short time ago."""
+
+    bucket: str
+    fresh: bool = False
+
+
+class BucketUsage(msgspec.Struct, frozen=True):
+    """What a bucket holds, and what it may hold."""
+
+    usage: Usage
+    quota: Quota
+
+
+class NewQuota(Quota, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The quota of a bucket."""
+
+    bucket: str
+
+
+class BucketsAdmin:
+    """The operations on buckets."""
+
+    def __init__(self, node: ObjectNode, quotas: Quotas, random: Random) -> None:
+        self._node = node
+        self._quotas = quotas
+        self._random = random
+
+    @endpoint("GET", "/buckets", "ListBuckets")
+    async def page(self, asked: BucketsQuery) -> BucketsPage:
+        """A page of the buckets of all accounts."""
+        listing = await self._node.list(START, PAGE, arguments.decode_cursor(asked.cursor), False)
+        items = []
+        for path, _ in listing.items:
+            with suppress(NeverWritten):
+                bucket = await read_bucket(self._node, path.removeprefix(START))  # a list has no documents
+                items.append(BucketItem(bucket.name, bucket.owner, bucket.created_ms, bucket.versioning, _of(bucket)))
+        return BucketsPage(items, listing.next_after and arguments.encode_cursor(listing.next_after))
+
+    @endpoint("GET", "/buckets/{bucket}/usage", "GetBucketUsage", needs=("s3:ListBucket",))
+    async def usage(self, asked: UsageQuery) -> BucketUsage:
+        """The objects and bytes in a bucket, found by listing it, and its quota."""
+        bucket = await read_bucket(self._node, asked.bucket)
+        return BucketUsage(await self._quotas.usage(bucket, asked.fresh), _of(bucket))
+
+    @endpoint("PUT", "/buckets/{bucket}/quota", "PutBucketQuota")
+    async def put_quota(self, asked: NewQuota) -> Quota:
+        """Replace a bucket's quota; without any limit, remove it."""
+        quota = Quota(asked.bytes_max, asked.objects_max)
+
+        def edit(bucket: Bucket) -> Bucket:
+            return replace(bucket, documents=replace(bucket.documents, quota=None if quota == Quota() else quota))
+
+        await change_bucket(self._node, asked.bucket, edit, self._random.token())
+        return quota
+
+
+def _of(bucket: Bucket) -> Quota:
+    return bucket.documents.quota or Quota()

@@ -1,0 +1,119 @@
+"""The cluster's rate limits: where they are kept, how nodes learn of them, and the operations that change them.
+
+All are in one register. No request waits for it: the node that changes it has the others read it again, and a node that
+missed this does so when it serves a key and its copy is older than REFRESH_S.
+"""
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import suppress
+from math import inf
+from typing import Annotated, Final
+
+import msgspec
+from prometheus_client import Metric
+from prometheus_client.registry import Collector
+
+from impl import metrics
+from impl.access.credentials import Identity
+from impl.admin.rate_limits import RateLimit, RateLimiter
+from impl.api.admin.endpoints import endpoint
+from impl.api.admin.relay import OfNode, Relay
+from impl.api.node_face import ObjectNode
+from impl.doors import Clock
+from impl.errors import AmberioError, Conflict, RateLimited, TooLarge
+from impl.model import CONTROL_START, INLINE_BODY_BYTES_MAX, Head
+from impl.protocol.change import Condition
+
+REGISTER: Final = CONTROL_START + "rate-limits"
+REFRESH_S: Final = 30.0
+RETRY_S: Final = 1.0
+TRIES_MAX: Final = 8
+
+
+class NewRateLimit(RateLimit, frozen=True, kw_only=True):
+    """The limit of an access key, by its id, or of all keys of an account together, by its name."""
+
+    subject: Annotated[str, msgspec.Meta(pattern=r"^[\w.+@-]{1,128}$")]
+
+
+class LimitsAdmin(Collector):
+    """Keeps this node's limiter up to date, and applies it."""
+
+    def __init__(self, node: ObjectNode, relay: Relay, clock: Clock) -> None:
+        self._node = node
+        self._relay = relay
+        self._clock = clock
+        self.limiter = RateLimiter()
+        self._due_s = -inf
+        self._reading = asyncio.Lock()
+        self._task: asyncio.Task[None] | None = None
+        self._refused = 0
+
+    def admit(self, identity: Identity) -> None:
+        """Count a request of this key. Raises RateLimited."""
+        now_s = self._clock.monotonic_s()
+        if now_s >= self._due_s:
+            self._due_s = inf
+            self._task = asyncio.create_task(self._refresh())
+        if self.limiter.limits:
+            try:
+                self.limiter.admit(subjects_of(identity), now_s)
+            except RateLimited:
+                self._refused += 1
+                raise
+
+    @endpoint("GET", "/limits", "ListRateLimits")
+    async def read(self) -> dict[str, RateLimit]:
+        """All rate limits, by access key id or account."""
+        async with self._reading:  # or a slow read might replace the result of a later one
+            limits = _limits_in(await self._node.head(REGISTER))
+            self.limiter.replace(limits, self._clock.monotonic_s())
+            return limits
+
+    @endpoint("PUT", "/limits/{subject}", "PutRateLimit")
+    async def put(self, asked: NewRateLimit) -> dict[str, RateLimit]:
+        """Replace the rate limit of a key or an account; without any rate, remove it."""
+        limit = RateLimit(requests_per_s=asked.requests_per_s, bytes_per_s=asked.bytes_per_s)
+        for _ in range(TRIES_MAX):
+            head = await self._node.head(REGISTER)
+            changed = _limits_in(head) | {asked.subject: limit}
+            limits = {subject: each for subject, each in changed.items() if each != RateLimit()}
+            if len(body := msgspec.json.encode(limits)) > INLINE_BODY_BYTES_MAX:
+                raise TooLarge(f"there is no room for {len(limits)} rate limits; limit accounts instead of keys")
+            unchanged = Condition("absent") if head is None else Condition("generation_is", generation=head.generation)
+            written = await self._node.put(REGISTER, body, condition=unchanged, write_id=None, content_type="")
+            if written.outcome != "refused":
+                await self._relay.call_all(self.of_node, OfNode)
+                return limits
+        raise Conflict(f"the rate limits were changed {TRIES_MAX} times meanwhile; try again")
+
+    @endpoint("GET", "/nodes/{node}/limits", "ListNodeRateLimits", needs=("admin:ListRateLimits",))
+    async def of_node(self, asked: OfNode) -> dict[str, RateLimit]:
+        """All rate limits, as read by this node, which applies them from then on."""
+        return await self.read()
+
+    def collect(self) -> Iterator[Metric]:
+        """The metrics of rate limits."""
+        yield metrics.RATE_LIMITED.of(self._refused)
+
+    def close(self) -> None:
+        """End a read in the background."""
+        if self._task is not None:
+            self._task.cancel()
+
+    async def _refresh(self) -> None:
+        rest_s = RETRY_S
+        with suppress(AmberioError):  # the limits known so far stay in force
+            await self.read()
+            rest_s = REFRESH_S
+        self._due_s = self._clock.monotonic_s() + rest_s
+
+
+def subjects_of(identity: Identity) -> tuple[str, ...]:
+    """The limits that a request counts against. A session shares those of the key that it was made with."""
+    return identity.origin or identity.access_key_id, identity.owner
+
+
+def _limits_in(head: Head | None) -> dict[str, RateLimit]:
+    return msgspec.json.decode(head.body, type=dict[str, RateLimit]) if head is not None and head.body else {}

@@ -1,0 +1,157 @@
+"""Operations on one node: its report, drain, healing, reload, restart and diagnostics."""
+
+import asyncio
+from collections.abc import Sequence
+from typing import Any, Protocol
+
+import msgspec
+
+from impl import metrics
+from impl.api.admin.endpoints import endpoint
+from impl.api.admin.relay import OfNode
+from impl.api.admin.reports import ArchiveLag, DiskReport, Figures, Healing, NodeReport
+from impl.api.membership import Drainable
+from impl.api.node_face import Healer, Node
+from impl.config.settings import Settings
+from impl.doors import Clock
+from impl.errors import AmberioError, InvalidArgument
+
+
+class Reloaded(msgspec.Struct, frozen=True):
+    """Why parts of the configuration were `refused`, and the changed settings that only a restart applies."""
+
+    refused: list[str]
+    restart_needed: list[str]
+
+
+class Diagnostics(msgspec.Struct, frozen=True):
+    """What helps to find a fault. It has no secrets, but the log may name buckets and objects."""
+
+    versions: dict[str, str]
+    configuration: Any
+    metrics: str
+    log: list[str]
+
+
+class Drain(OfNode, frozen=True):
+    """Whether a node is to get no new work."""
+
+    draining: bool
+
+
+class Restart(OfNode, frozen=True):
+    """The `incarnation` to end, from the node's report: so a repeated request restarts it only once."""
+
+    incarnation: int
+
+
+class Process(Protocol):
+    """The process that runs a node (`impl/server/administration.py`)."""
+
+    def figures(self) -> Figures: ...
+    def other_requests(self) -> int: ...
+    def problems(self) -> Sequence[str]: ...
+    def diagnostics(self) -> Diagnostics: ...
+    async def reload(self) -> Reloaded: ...
+    def restart(self) -> None: ...
+
+
+class NodesAdmin:
+    """The operations, on this node."""
+
+    def __init__(
+        self, node: Node, healer: Healer, drainable: Drainable, process: Process, settings: Settings, clock: Clock
+    ) -> None:
+        self._node = node
+        self._healer = healer
+        self._drainable = drainable
+        self._process = process
+        self._settings = settings
+        self._clock = clock
+        self._started_s = clock.monotonic_s()
+        self._healing = Healing()
+        self._task: asyncio.Task[None] | None = None
+
+    @endpoint("GET", "/nodes/{node}", "GetNode")
+    async def report(self, asked: OfNode) -> NodeReport:
+        """A node's report: its disks, traffic, archive lag and problems."""
+        figures = self._process.figures()
+        disks = self._disks(figures)
+        lag = msgspec.convert(self._node.lag(), ArchiveLag | None, from_attributes=True)
+        problems = (self._node.not_ready(), self._node.no_quorum(), *figures.problems(disks, lag))
+        return NodeReport(
+            incarnation=self._node.incarnation,
+            uptime_s=self._clock.monotonic_s() - self._started_s,
+            is_draining=self._drainable.draining,
+            is_tracing=self._settings.trace.enabled,
+            requests=self._process.other_requests(),
+            memory_bytes=figures.total(metrics.RESIDENT_BYTES),
+            disks=disks,
+            traffic=figures.traffic(),
+            archive=lag,
+            healing=self._healing,
+            problems=[*filter(None, problems), *self._process.problems()],
+        )
+
+    @endpoint("PUT", "/nodes/{node}/drain", "DrainNode")
+    async def drain(self, asked: Drain) -> NodeReport:
+        """Send new work away from a node, or return it to service. No data is moved."""
+        self._drainable.draining = asked.draining
+        return await self.report(asked)
+
+    @endpoint("POST", "/nodes/{node}/heal", "HealNode")
+    async def heal(self, asked: OfNode) -> Healing:
+        """Have a node adopt now what other replicas have and it lacks. Its report shows the progress."""
+        if not self._healing.is_running:
+            self._healing = Healing(is_running=True)
+            self._task = asyncio.create_task(self._heal(self._healing))
+        return self._healing
+
+    @endpoint("POST", "/nodes/{node}/reload", "ReloadNode")
+    async def reload(self, asked: OfNode) -> Reloaded:
+        """Have a node read its configuration, keys and certificate again, as SIGHUP does."""
+        return await self._process.reload()
+
+    @endpoint("POST", "/nodes/{node}/restart", "RestartNode")
+    async def restart(self, asked: Restart) -> NodeReport:
+        """Have a node stop as after SIGTERM, and start again. Refused if its configuration has a fault."""
+        if asked.incarnation == self._node.incarnation:
+            if refused := (await self._process.reload()).refused:
+                raise InvalidArgument(f"{asked.node} would not start again: {'; '.join(refused)}")
+            self._process.restart()
+        return await self.report(asked)
+
+    @endpoint("GET", "/nodes/{node}/diagnostics", "ReadDiagnostics")
+    async def diagnostics(self, asked: OfNode) -> Diagnostics:
+        """A node's versions, metrics, last log lines, and configuration without secrets."""
+        return self._process.diagnostics()
+
+    def close(self) -> None:
+        """End a pass of healing."""
+        if self._task is not None:
+            self._task.cancel()
+
+    def _disks(self, figures: Figures) -> list[DiskReport]:
+        configured = self._settings.node(self._node.node_id).disks
+        families = (metrics.DISK_SIZE_BYTES, metrics.DISK_FREE_BYTES)
+        return [
+            DiskReport(
+                disk, str(configured[disk - 1].path), status, *(figures.total(of, disk=str(disk)) for of in families)
+            )
+            for disk, status in self._node.disks().items()
+        ]
+
+    async def _heal(self, healing: Healing) -> None:
+        others = [member.node_id for member in self._node.members() if member.node_id != self._node.node_id]
+        try:
+            for other in others:
+                try:
+                    found = await self._healer.compare(other)
+                except AmberioError as error:
+                    healing.failures.append(f"not compared with {other}: {error}")
+                    continue
+                healing.behind += found.behind
+                healing.healed += found.healed
+                healing.errors += found.errors
+        finally:
+            healing.is_running = False

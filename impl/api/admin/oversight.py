@@ -1,0 +1,63 @@
+"""What applies to the requests of all APIs alike: rate limits, the audit log, and the sandbox of stored pages."""
+
+from collections.abc import Sequence
+from typing import Final
+
+import msgspec
+
+from impl.api.admin.audit import AuditAdmin, kind_of_write
+from impl.api.admin.limits import LimitsAdmin, subjects_of
+from impl.api.console.sandbox import sandboxed
+from impl.api.guard import ADMIN
+from impl.api.http.exchange import Answer, Operation, Request, answer_to
+from impl.api.http.routes import Route
+
+_READS: Final = ("GET", "HEAD", "OPTIONS")
+_WRITE_BY_GET: Final = ("iam_", "sts_")
+"""AWS's query protocol takes any action by any method."""
+
+
+class Oversight:
+    """Wraps operations. Without a console, there are no credentials that a sandbox would have to protect."""
+
+    def __init__(self, audit: AuditAdmin, limits: LimitsAdmin, *, audits_objects: bool, has_console: bool) -> None:
+        self._audit = audit
+        self._limits = limits
+        self._audited = ("change", "denial", "object") if audits_objects else ("change", "denial")
+        self._has_console = has_console
+
+    def around(self, routes: Sequence[Route]) -> tuple[Route, ...]:
+        """The same routes, with each operation wrapped."""
+        return tuple(
+            msgspec.structs.replace(
+                route, operations={method: self._operation(route, method) for method in route.operations}
+            )
+            for route in routes
+        )
+
+    def _operation(self, route: Route, method: str) -> Operation:
+        inner, limiter = route.operations[method], self._limits.limiter
+        admit = None if inner.name.startswith(ADMIN) else self._limits.admit  # a limit must not prevent its removal
+        writes = method not in _READS
+        needs_sandbox = self._has_console and method == "GET"
+
+        async def handle(request: Request) -> Answer:
+            request.admit = admit
+            answer = await answer_to(request, inner)
+            if limiter.limits and admit is not None and answer.status != 503:
+                limiter.charge(subjects_of(request.identity), _body_bytes(request, answer))
+            name = request.operation or inner.name
+            if writes or answer.status == 403 or name.startswith(_WRITE_BY_GET):
+                kind = "denial" if answer.status == 403 else kind_of_write(name)
+                if kind is not None and kind in self._audited:
+                    await self._audit.record(kind, name, request, answer)
+            if needs_sandbox and not (route.owns_host and route.owns(request.headers.get(b"host"))):
+                return sandboxed(answer)
+            return answer
+
+        return msgspec.structs.replace(inner, handle=handle)
+
+
+def _body_bytes(request: Request, answer: Answer) -> int:
+    received = len(request.body) if isinstance(request.body, bytes) else request.body.received_bytes
+    return received + (0 if request.method == "HEAD" else answer.length)

@@ -1,0 +1,120 @@
+"""Runs an operation on the node that its URL names, so that an operator needs to reach only one, or a load balancer.
+
+The node that is asked checks the permission. It passes the operation on through the internal API.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, Final, Protocol, TypeVar, cast
+
+import msgspec
+
+from impl.api.http.exchange import Answer, Operation, Request, json_answer
+from impl.api.http.routes import Route
+from impl.api.internal import PREFIX
+from impl.api.node_face import Node
+from impl.api.nodes_only import NodesOnly
+from impl.errors import AmberioError, InvalidArgument, NeverWritten, PeerError
+
+RELAY: Final = PREFIX + "/admin"
+Send = Callable[[str, bytes], Awaitable[bytes]]
+"""Posts a body to RELAY at a node, and returns that of the answer. Raises AmberioError."""
+
+
+class NamesNode(Protocol):
+    """The input of an operation that runs on one node."""
+
+    @property
+    def node(self) -> str: ...
+
+
+class OfNode(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A node, by its id."""
+
+    node: str
+
+
+Asked = TypeVar("Asked", bound=NamesNode)
+Result = TypeVar("Result")
+
+
+class _Call(msgspec.Struct, frozen=True):
+    name: str
+    asked: Any
+
+
+class _Reply(msgspec.Struct, frozen=True):
+    result: Any = None
+    status: int = 200
+    message: str = ""
+
+
+class Relay:
+    """Both ends. An operation is a bound method that was declared with `@endpoint`, and has `{node}` in its path."""
+
+    def __init__(self, node: Node, send: Send) -> None:
+        self._node = node
+        self._send = send
+        self._offered: dict[str, Any] = {}
+
+    def offer(self, operation: Any) -> None:
+        """Let other nodes call an operation of this one."""
+        self._offered[operation.endpoint.name] = operation
+
+    async def call(self, operation: Callable[[Asked], Awaitable[Result]], asked: Asked) -> Result:
+        """Run an operation on `asked.node`. Raises AmberioError; after PeerError, it may have run."""
+        if asked.node == self._node.node_id:
+            return await operation(asked)
+        statuses = {member.node_id: member.status for member in self._node.members()}
+        if asked.node not in statuses:
+            raise NeverWritten(f"there is no node {asked.node[:40]!r}; use one of: {', '.join(statuses)}")
+        if statuses[asked.node] == "down":
+            raise PeerError(f"{asked.node} is down, or cut off from {self._node.node_id}")
+        declared = cast(Any, operation).endpoint
+        content = await self._send(asked.node, msgspec.json.encode(_Call(declared.name, asked)))
+        try:
+            reply = msgspec.json.decode(content, type=_Reply)
+            if reply.status != 200:
+                raise (PeerError if reply.status >= 500 else InvalidArgument)(reply.message)
+            return cast(Result, msgspec.convert(reply.result, declared.types["return"]))
+        except msgspec.DecodeError as error:
+            raise PeerError(f"the answer of {asked.node} cannot be read: {error}; check its version") from None
+
+    async def call_all(
+        self, operation: Callable[[Asked], Awaitable[Result]], asked_of: Callable[[str], Asked]
+    ) -> tuple[dict[str, Result], dict[str, str]]:
+        """Run an operation on all nodes at once. Returns the results, and why the others have none, by node."""
+        results: dict[str, Result] = {}
+        failures: dict[str, str] = {}
+
+        async def call_one(node: str) -> None:
+            try:
+                results[node] = await self.call(operation, asked_of(node))
+            except AmberioError as error:
+                failures[node] = str(error)
+
+        await asyncio.gather(*(call_one(member.node_id) for member in self._node.members()))
+        return results, failures
+
+    def routes(self, door: NodesOnly) -> Sequence[Route]:
+        """The route at which other nodes call."""
+
+        async def handle(request: Request) -> Answer:
+            assert isinstance(request.body, bytes)
+            return door.proved(request, json_answer(200, await self._reply(request.body)))
+
+        return (Route(RELAY, {"POST": Operation("internal_admin", door.guarded(handle))}),)
+
+    async def _reply(self, body: bytes) -> _Reply:
+        try:
+            call = msgspec.json.decode(body, type=_Call)
+            operation = self._offered[call.name]
+            asked = msgspec.convert(call.asked, operation.endpoint.types["asked"])
+        except (msgspec.DecodeError, KeyError) as error:
+            return _Reply(None, 400, f"{self._node.node_id} does not know this call ({error}); check its version")
+        if asked.node != self._node.node_id:
+            return _Reply(None, 400, f"the address of {asked.node} leads to {self._node.node_id}; check it")
+        try:
+            return _Reply(await operation(asked))
+        except AmberioError as error:
+            return _Reply(None, error.status, str(error))

@@ -1,0 +1,156 @@
+"""What nodes report of themselves, and the health of the cluster that follows from it. Pure."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Final, Literal
+
+import msgspec
+from prometheus_client import Metric
+
+from impl import metrics
+from impl.model import DiskStatus
+
+Health = Literal["healthy", "degraded", "unavailable"]
+_OF_CLIENTS: Final = ("s3_", "grpc_", "iceberg_", "get", "head", "put", "delete", "list")
+
+
+class DiskReport(msgspec.Struct, frozen=True):
+    """A disk. The sizes are those of its file system, or 0 if that does not answer."""
+
+    disk: int
+    path: str
+    status: DiskStatus
+    size_bytes: int
+    free_bytes: int
+
+
+class Traffic(msgspec.Struct):
+    """Requests for buckets and objects since the node started, and their time. `errors` had a status of 5xx."""
+
+    requests: int = 0
+    errors: int = 0
+    total_s: float = 0.0
+    received_bytes: int = 0
+    sent_bytes: int = 0
+
+
+class ArchiveLag(msgspec.Struct, frozen=True):
+    """What waits for the archive, and for how long. The archive refuses `set_aside` objects."""
+
+    pending: int
+    pending_bytes: int
+    oldest_s: float
+    set_aside: int
+    trouble: str | None
+
+
+class Healing(msgspec.Struct):
+    """The last pass of healing that an operator asked for. `failures` are about nodes that could not be compared."""
+
+    is_running: bool = False
+    behind: int = 0
+    healed: int = 0
+    errors: int = 0
+    failures: list[str] = []
+
+
+class NodeReport(msgspec.Struct, frozen=True, kw_only=True):
+    """A node in its own words. `requests` are those in progress, and `problems` is empty if all is well."""
+
+    incarnation: int
+    uptime_s: float
+    is_draining: bool
+    is_tracing: bool
+    requests: int
+    memory_bytes: int
+    disks: list[DiskReport]
+    traffic: Traffic
+    archive: ArchiveLag | None
+    healing: Healing
+    problems: list[str]
+
+
+class NodeStatus(msgspec.Struct, frozen=True):
+    """A node of the cluster. `status` is healthy, degraded, draining or unreachable; then it has no `report`."""
+
+    node: str
+    rack: str
+    address: str
+    slots: int
+    status: str
+    report: NodeReport | None
+
+
+class Slots(msgspec.Struct, frozen=True):
+    """How many slots have all their nodes reachable, only a quorum of them, or less."""
+
+    complete: int
+    degraded: int
+    unavailable: int
+
+
+class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True):
+    """The cluster as the node `seen_from` finds it. `can_spare_a_node`: a quorum is less than all replicas."""
+
+    cluster_id: str
+    seen_from: str
+    time_ms: int
+    health: Health
+    problems: list[str]
+    replicas: int
+    write_quorum: int
+    can_spare_a_node: bool
+    slots: Slots
+    nodes: list[NodeStatus]
+
+
+def status_of(report: NodeReport | None) -> str:
+    """A node's status in one word."""
+    if report is None:
+        return "unreachable"
+    return "draining" if report.is_draining else "degraded" if report.problems else "healthy"
+
+
+def count_slots(groups: Mapping[frozenset[str], int], reachable: Iterable[str], quorum: int) -> Slots:
+    """The state of all slots. `groups` has the number of slots of each replica set."""
+    up = frozenset(reachable)
+    complete = sum(slots for nodes, slots in groups.items() if nodes <= up)
+    unavailable = sum(slots for nodes, slots in groups.items() if len(nodes & up) < quorum)
+    return Slots(complete, sum(groups.values()) - complete - unavailable, unavailable)
+
+
+class Figures:
+    """A node's metrics, so that reports never disagree with its dashboards."""
+
+    def __init__(self, families: Iterable[Metric]) -> None:
+        self._samples = {family.name: family.samples for family in families}
+
+    def total(self, family: metrics.Family, **labels: str) -> int:
+        """The sum of the series that have these labels."""
+        samples = self._samples.get(family.name, ())
+        return int(sum(sample.value for sample in samples if labels.items() <= sample.labels.items()))
+
+    def traffic(self) -> Traffic:
+        """What clients have asked for."""
+        counts = list(self._of_clients(metrics.HTTP_REQUEST_SECONDS, "_count"))
+        return Traffic(
+            requests=int(sum(count for _, count in counts)),
+            errors=int(sum(count for status, count in counts if status.startswith("5"))),
+            total_s=sum(seconds for _, seconds in self._of_clients(metrics.HTTP_REQUEST_SECONDS, "_sum")),
+            received_bytes=int(sum(count for _, count in self._of_clients(metrics.HTTP_RECEIVED_BYTES, "_total"))),
+            sent_bytes=int(sum(count for _, count in self._of_clients(metrics.HTTP_SENT_BYTES, "_total"))),
+        )
+
+    def problems(self, disks: Sequence[DiskReport], lag: ArchiveLag | None) -> Iterator[str]:
+        """What is wrong with the node's data."""
+        yield from (f"disk {disk.disk} ({disk.path}): {disk.status}" for disk in disks if disk.status != "healthy")
+        if behind := self.total(metrics.REJOIN_SLOTS_BEHIND):
+            yield f"{behind} slots are being recovered from other nodes"
+        if lost := self.total(metrics.REGISTERS_LOST):
+            yield f"{lost} corrupt registers are not recovered yet"
+        if lag is not None and lag.trouble is not None:
+            yield f"the archive does not answer: {lag.trouble}"
+
+    def _of_clients(self, family: metrics.Family, suffix: str) -> Iterator[tuple[str, float]]:
+        for sample in self._samples.get(family.name, ()):
+            if sample.name.endswith(suffix) and sample.labels["operation"].startswith(_OF_CLIENTS):
+                yield sample.labels.get("status", ""), sample.value

@@ -1,0 +1,37 @@
+"""Keeps stored objects from reading the console's credentials. Pure.
+
+Objects are served from the console's origin. An HTML or SVG object that an operator opens would run there, with access
+to the console's storage. So each answer that a browser might run gets an origin of its own (CSP Level 3, "sandbox").
+This depends on nothing in the request, so no cache can hand a browser an answer that was meant for another client.
+"""
+
+import re
+from functools import lru_cache
+from typing import Final
+
+from impl.api.http.exchange import Answer
+
+SANDBOX: Final = (
+    "Content-Security-Policy",
+    "sandbox allow-scripts allow-forms allow-popups allow-modals allow-downloads",
+)
+_PASSIVE: Final = re.compile(
+    r"((application|binary)/octet-stream|application/(json|pdf)|text/plain|(image|audio|video)/[a-z0-9-]+)"
+    r"(; ?charset=[\w-]+)?"
+)
+"""Types that browsers neither run nor sniff as one that they run. Their viewers of PDF and video fail in a sandbox."""
+
+
+def sandboxed(answer: Answer) -> Answer:
+    """The answer, in a sandbox unless it is certain to be passive."""
+    for name, value in answer.headers:
+        if name == "Content-Type" and _is_passive(value):
+            return answer
+    if answer.status == 304:  # the cached answer keeps its own policy
+        return answer
+    return Answer(answer.status, (*answer.headers, SANDBOX), answer.body, answer.length)
+
+
+@lru_cache(maxsize=256)
+def _is_passive(content_type: str) -> bool:
+    return _PASSIVE.fullmatch(content_type) is not None

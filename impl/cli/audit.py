@@ -1,0 +1,59 @@
+"""`amberio audit`."""
+
+import time
+from collections.abc import Mapping
+from typing import Annotated
+
+import typer
+
+from impl.admin.audit_log import PAGE_MAX
+from impl.api.admin.endpoints import PREFIX
+from impl.cli.declaring import command, group
+from impl.cli.output import moment, print_json, table, warn
+from impl.cli.session import Session
+from impl.cli.values import parse_duration
+
+Kind = Annotated[str | None, typer.Option(metavar="change|denial|object", help="Only events of this kind.")]
+Search = Annotated[str | None, typer.Option(metavar="TEXT", help="Only events that contain this text.")]
+Since = Annotated[int | None, typer.Option(parser=parse_duration, metavar="AGE", help="Only the last 15m, 2h, 7d.")]
+
+app = group("Read who changed what, and who was denied.")
+
+
+@command(app, "audit list", "audit list --kind denial --search alice --since 2h", name="list")
+def list_events(
+    session: Session,
+    kind: Kind = None,
+    search: Search = None,
+    since: Since = None,
+    limit: Annotated[int, typer.Option(min=1, max=PAGE_MAX, metavar="N", help="How many.")] = 50,
+) -> None:
+    """Show the newest events of all nodes. Ends with 1 if those of a node are missing."""
+    page = session.admin("GET", "/audit", kind=kind, search=search, since_ms=_ago_ms(since), limit=limit)
+    fields = ("status", "operation", "resource", "account", "access_key_id", "source_ip", "details")
+    rows = [(moment(event["time_ms"]), *(event[name] or None for name in fields)) for event in page["events"]]
+    session.show(
+        page["events"], table(("time", "status", "operation", "on", "account", "key", "from", "details"), rows)
+    )
+    _end(page["missing"])
+
+
+@command(app, "audit export --since 1d")
+def export(session: Session, kind: Kind = None, search: Search = None, since: Since = None) -> None:
+    """Print all events as lines of JSON, newest first. Ends with 1 if those of a node are missing."""
+    missing: dict[str, str] = {}
+    for page in session.pages(f"{PREFIX}/audit", kind=kind, search=search, since_ms=_ago_ms(since), limit=PAGE_MAX):
+        missing |= page["missing"]
+        for event in page["events"]:
+            print_json(event)
+    _end(missing)
+
+
+def _ago_ms(seconds: int | None) -> int:
+    return 0 if seconds is None else max(0, int((time.time() - seconds) * 1000))
+
+
+def _end(missing: Mapping[str, str]) -> None:
+    for node, reason in missing.items():
+        warn(f"the events of {node} are missing: {reason}")
+    raise typer.Exit(1 if missing else 0)

@@ -1,0 +1,93 @@
+"""`amberio backup` and `amberio restore`: of one node's disks, and of the configuration that the cluster stores."""
+
+import os
+from collections.abc import Callable
+from pathlib import Path
+from typing import Annotated
+
+import msgspec
+import typer
+
+from impl.admin import node_backup
+from impl.api.admin.configuration import Backup
+from impl.cli.declaring import AsJson, command, group
+from impl.cli.output import print_for_people, print_json, progress, size, table
+from impl.cli.session import CommandError, Session
+from impl.config.file import load
+from impl.config.settings import NodeSettings
+
+File = Annotated[Path, typer.Argument(help="The backup.")]
+Config = Annotated[Path, typer.Option("--config", "--conf", metavar="FILE", help="The node's configuration.")]
+NodeId = Annotated[str | None, typer.Option(metavar="ID", help="Which node; optional in a cluster of one.")]
+Copy = Callable[[NodeSettings, Path, node_backup.OnFile], None]
+
+backup_app = group("Back up a node, or the cluster's configuration.")
+restore_app = group("Restore a node, or the cluster's configuration.")
+
+
+@command(backup_app, "backup node n1.zip --conf config.yaml --node n1", name="node")
+def back_up_node(file: File, config: Config, node: NodeId = None, as_json: AsJson = False) -> None:
+    """Copy all disks of a stopped node into a file. Run it on the node's machine."""
+    _copy(node_backup.back_up, load(config, os.environ).node(node), file, as_json)
+
+
+@command(restore_app, "restore node n1.zip --conf config.yaml --node n1", name="node")
+def restore_node(file: File, config: Config, node: NodeId = None, as_json: AsJson = False) -> None:
+    """Fill the empty disks of a stopped node from a backup. Run it as the node's user.
+
+    Once started, the node catches up from the others. If ALL nodes are restored, run start --restored for each first.
+    """
+    _copy(node_backup.restore, load(config, os.environ).node(node), file, as_json)
+
+
+@command(backup_app, "backup config cluster.json", name="config")
+def back_up_configuration(session: Session, file: File) -> None:
+    """Save all buckets' settings, identities, policies and limits, but no objects. Needs a root key.
+
+    Secrets stay encrypted with the cluster's master key, which is not in the backup.
+    """
+    with node_backup.new_file(file) as opened, progress("reading the configuration"):
+        backup = session.admin("POST", "/configuration/export")
+        opened.write(msgspec.json.encode(backup))
+    count = len(backup["registers"])
+    session.show({"file": str(file), "registers": count}, f"wrote {count} registers to {file}")
+
+
+@command(restore_app, "restore config cluster.json --dry-run", "restore config cluster.json", name="config")
+def restore_configuration(
+    session: Session,
+    file: File,
+    replace: Annotated[bool, typer.Option("--replace", help="Also undo changes; REVOKED KEYS WORK AGAIN.")] = False,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only say what would be done.")] = False,
+) -> None:
+    """Create what the backup has and the cluster lacks. Needs a root key. Ends with 1 if something still differs."""
+    try:
+        backup = msgspec.json.decode(file.read_bytes(), type=Backup)
+    except msgspec.DecodeError as error:
+        raise CommandError(f"{file} is no backup of a configuration: {error}") from None
+    with progress("restoring the configuration"):
+        results = session.admin("POST", "/configuration/import", backup=backup, replace=replace, dry_run=dry_run)
+    session.show(results, table(("register", "would be" if dry_run else "result"), results.items()))
+    raise typer.Exit(1 if "different" in results.values() else 0)
+
+
+def _copy(copy: Copy, node: NodeSettings, file: Path, as_json: bool) -> None:
+    copied = {"files": 0, "size_bytes": 0}
+
+    def summary() -> str:
+        return f"{node.node_id}: copied {copied['files']:,} files, {size(copied['size_bytes'])}"
+
+    def on_file(size_bytes: int) -> None:
+        copied["files"] += 1
+        copied["size_bytes"] += size_bytes
+        shown.update(summary())
+
+    try:
+        with progress(summary()) as shown:
+            copy(node, file, on_file)
+    except OSError as error:
+        raise CommandError(str(error)) from None
+    if as_json:
+        print_json(copied)
+    else:
+        print_for_people(summary())

@@ -1,0 +1,77 @@
+"""`amberio buckets`."""
+
+from collections.abc import Mapping
+from typing import Annotated
+
+import typer
+
+from impl.api.admin.endpoints import PREFIX
+from impl.cli.declaring import command, group
+from impl.cli.output import moment, progress, size, table
+from impl.cli.session import Session
+from impl.cli.values import parse_size
+
+Name = Annotated[str, typer.Argument(help="The bucket's name.")]
+
+app = group("List buckets, measure their usage, and set quotas.")
+
+
+@command(app, "buckets list", name="list")
+def list_buckets(session: Session) -> None:
+    """Show the buckets of all accounts."""
+    found = [bucket for page in session.pages(f"{PREFIX}/buckets") for bucket in page["items"]]
+    rows = [
+        (of["bucket"], of["owner"] or None, moment(of["created_ms"]), of["versioning"] or None, _quota(of["quota"]))
+        for of in found
+    ]
+    session.show(found, table(("bucket", "owner", "created", "versioning", "quota"), rows))
+
+
+@command(app, "buckets create photos")
+def create(session: Session, bucket: Name) -> None:
+    """Create a bucket in your account."""
+    session.client("s3").create_bucket(Bucket=bucket)
+    session.show({"bucket": bucket}, f"created {bucket}")
+
+
+@command(app, "buckets delete photos")
+def delete(session: Session, bucket: Name) -> None:
+    """Delete an empty bucket."""
+    session.client("s3").delete_bucket(Bucket=bucket)
+    session.show({"bucket": bucket}, f"deleted {bucket}")
+
+
+@command(app, "buckets usage", "buckets usage photos")
+def usage(
+    session: Session, buckets: Annotated[list[str] | None, typer.Argument(help="By default all that you see.")] = None
+) -> None:
+    """Count objects and bytes, before replication. The size includes old versions and unfinished uploads."""
+    found, rows = {}, []
+    for name in buckets or [each["Name"] for each in session.client("s3").list_buckets()["Buckets"]]:
+        with progress(f"measuring {name}"):
+            found[name] = session.admin("GET", f"/buckets/{name}/usage", fresh=True)
+        used = found[name]["usage"]
+        sizes = size(used["size_bytes"]), size(used["upload_bytes"])
+        rows.append((name, used["objects"], used["versions"], *sizes, _quota(found[name]["quota"])))
+    session.show(found, table(("bucket", "objects", "versions", "size", "in uploads", "quota"), rows))
+
+
+@command(app, "buckets quota photos --size 500G --objects 1000000", "buckets quota photos --none")
+def quota(
+    session: Session,
+    bucket: Name,
+    bytes_max: Annotated[int | None, typer.Option("--size", parser=parse_size, metavar="SIZE", help="As 500G.")] = None,
+    objects: Annotated[int | None, typer.Option(min=0, metavar="N", help="Each version counts.")] = None,
+    none: Annotated[bool, typer.Option("--none", help="Remove the quota.")] = False,
+) -> None:
+    """Replace a bucket's quota. Writes beyond it are refused; nothing is deleted."""
+    if none != (bytes_max is None and objects is None):
+        raise typer.BadParameter("give --size, --objects or both; or else --none")
+    answer = session.admin("PUT", f"/buckets/{bucket}/quota", bytes_max=bytes_max, objects_max=objects)
+    session.show(answer, f"quota of {bucket}: {_quota(answer)}")
+
+
+def _quota(quota: Mapping[str, int | None]) -> str:
+    limits = [size(most)] if (most := quota["bytes_max"]) is not None else []
+    limits += [f"{most:,} objects"] if (most := quota["objects_max"]) is not None else []
+    return ", ".join(limits) or "none"

@@ -1,0 +1,83 @@
+"""`amberio cluster` and `amberio heal`: what concerns all nodes."""
+
+import time
+from typing import Annotated
+
+import typer
+from rich.text import Text
+
+from impl.cli.declaring import command, group
+from impl.cli.nodes import WAIT_S, Wait, cluster_status, nodes_table, report_of, reports, restart_and_wait, wait_until
+from impl.cli.output import print_for_people, progress, state, table
+from impl.cli.session import CommandError, Session
+
+app = group("Show the cluster's health; reload or restart all nodes.")
+heal_app = group()
+
+
+@command(app, "cluster status", "cluster status --json | jq .health")
+def status(session: Session) -> None:
+    """Show the health of the cluster and its nodes. Ends with 1 unless it is healthy."""
+    found = cluster_status(session)
+    slots = found.slots
+    session.show(
+        found,
+        Text.assemble(f"cluster {found.cluster_id} is ", state(found.health), f", as seen from {found.seen_from}"),
+        f"slots: {slots.complete} with all replicas, {slots.degraded} with a quorum, {slots.unavailable} without\n",
+        nodes_table(found.nodes),
+        *(f"problem: {problem}" for problem in found.problems),
+    )
+    raise typer.Exit(0 if found.health == "healthy" else 1)
+
+
+@command(app, "cluster reload")
+def reload(session: Session) -> None:
+    """Have all nodes read their configuration, keys and certificates again."""
+    nodes, is_whole = reports(session)
+    answers = {node: session.admin("POST", f"/nodes/{node}/reload") for node in nodes}
+    rows = [
+        (node, "; ".join(answer["refused"]) or "reloaded", ", ".join(answer["restart_needed"]) or None)
+        for node, answer in answers.items()
+    ]
+    session.show(answers, table(("node", "result", "needs a restart"), rows))
+    raise typer.Exit(0 if is_whole and not any(answer["refused"] for answer in answers.values()) else 1)
+
+
+@command(app, "cluster restart")
+def restart(
+    session: Session,
+    pause: Annotated[float, typer.Option(min=0, metavar="SECONDS", help="For load balancers to see a node.")] = 5.0,
+    wait: Wait = WAIT_S,
+) -> None:
+    """Restart all nodes, one at a time, and each only while the cluster is healthy.
+
+    Behind a load balancer that checks health, no request fails. Each node keeps its process id, and runs the code that
+    is installed now.
+    """
+    found = cluster_status(session)
+    if found.health != "healthy":
+        raise CommandError(f"the cluster is {found.health}, so nothing was restarted: {'; '.join(found.problems)}")
+    if not found.can_spare_a_node:
+        raise CommandError("this cluster has no quorum while a node is away; use `amberio nodes restart` for each")
+    nodes = [each.node for each in found.nodes]
+    for node in nodes:
+        restart_and_wait(session, node, wait)
+        with progress(f"letting clients return to {node}"):
+            time.sleep(pause)
+        wait_until("the cluster is healthy", lambda: cluster_status(session).health == "healthy", wait)
+        if not session.as_json:
+            print_for_people(f"{node} has restarted")
+    session.show({"restarted": nodes})
+
+
+@command(heal_app, "heal")
+def heal(session: Session, wait: Wait = 3600.0) -> None:
+    """Have each node fetch now what other replicas have and it lacks."""
+    nodes, is_whole = reports(session)
+    for node in nodes:
+        session.admin("POST", f"/nodes/{node}/heal")
+    wait_until("healing is over", lambda: not any(report_of(session, node).healing.is_running for node in nodes), wait)
+    passes = {node: report_of(session, node).healing for node in nodes}
+    rows = [(node, of.behind, of.healed, of.errors, "; ".join(of.failures) or None) for node, of in passes.items()]
+    session.show(passes, table(("node", "behind", "healed", "errors", "failures"), rows))
+    raise typer.Exit(0 if is_whole and not any(of.errors or of.failures for of in passes.values()) else 1)

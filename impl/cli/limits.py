@@ -1,0 +1,45 @@
+"""`amberio limits`."""
+
+from collections.abc import Mapping
+from typing import Annotated
+
+import typer
+
+from impl.cli.declaring import command, group
+from impl.cli.output import size, table
+from impl.cli.session import Session
+from impl.cli.values import parse_size
+
+Subject = Annotated[str, typer.Argument(help="An access key id, or an account for all its keys and sessions together.")]
+
+app = group("Limit the rate of a key or an account.")
+
+
+@command(app, "limits list", name="list")
+def list_limits(session: Session) -> None:
+    """Show all rate limits."""
+    _show(session, session.admin("GET", "/limits"))
+
+
+@command(app, "limits set AKIABACKUP --requests 200 --bandwidth 50M", name="set")
+def set_limit(
+    session: Session,
+    subject: Subject,
+    requests: Annotated[float | None, typer.Option(metavar="N", help="Requests a second.")] = None,
+    bandwidth: Annotated[int | None, typer.Option(parser=parse_size, metavar="SIZE", help="Bytes a second.")] = None,
+) -> None:
+    """Replace a limit. Each node admits this much, and answers 503 SlowDown beyond."""
+    if requests is None and bandwidth is None:
+        raise typer.BadParameter("give --requests, --bandwidth or both")
+    _show(session, session.admin("PUT", f"/limits/{subject}", requests_per_s=requests, bytes_per_s=bandwidth))
+
+
+@command(app, "limits remove AKIABACKUP")
+def remove(session: Session, subject: Subject) -> None:
+    """Remove a limit."""
+    _show(session, session.admin("PUT", f"/limits/{subject}"))
+
+
+def _show(session: Session, limits: Mapping[str, Mapping[str, float | None]]) -> None:
+    rows = [(name, of["requests_per_s"], of["bytes_per_s"] and size(of["bytes_per_s"])) for name, of in limits.items()]
+    session.show(limits, table(("key or account", "requests/s", "bytes/s"), rows))

@@ -1,0 +1,129 @@
+"""`amberio nodes` and `amberio disks`."""
+
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from datetime import timedelta
+from typing import Annotated, Final
+
+import msgspec
+import typer
+from rich.table import Table
+
+from impl.api.admin.reports import ClusterStatus, NodeReport, NodeStatus
+from impl.cli.declaring import command, group
+from impl.cli.output import progress, size, state, table, warn
+from impl.cli.session import Session, Unavailable
+
+POLL_S: Final = 0.3
+WAIT_S: Final = 300.0
+
+NodeId = Annotated[str, typer.Argument(help="The node's id.")]
+Wait = Annotated[float, typer.Option(metavar="SECONDS", help="How long to wait for a node.")]
+
+app = group("List, drain and restart nodes, and read their logs.")
+disks_app = group()
+
+
+def cluster_status(session: Session) -> ClusterStatus:
+    """The cluster's present status."""
+    return msgspec.convert(session.admin("GET", "/cluster"), ClusterStatus)
+
+
+def report_of(session: Session, node: str) -> NodeReport:
+    """A node's present report."""
+    return msgspec.convert(session.admin("GET", f"/nodes/{node}"), NodeReport)
+
+
+def reports(session: Session) -> tuple[dict[str, NodeReport], bool]:
+    """The reports of the nodes that answer, and whether all do. The others are named on standard error."""
+    nodes = cluster_status(session).nodes
+    if silent := [each.node for each in nodes if each.report is None]:
+        warn(f"no answer from {', '.join(silent)}")
+    return {each.node: each.report for each in nodes if each.report is not None}, not silent
+
+
+def wait_until(text: str, holds: Callable[[], bool], wait_s: float) -> None:
+    """Wait, also while the endpoint is away. Ends the command with code 1 if the time runs out."""
+    end_s = time.monotonic() + wait_s
+    with progress(f"waiting until {text}"):
+        while True:
+            with suppress(Unavailable):
+                if holds():
+                    return
+            if time.monotonic() > end_s:
+                warn(f"gave up after {wait_s:g} s of waiting until {text}")
+                raise typer.Exit(1)
+            time.sleep(POLL_S)
+
+
+def restart_and_wait(session: Session, node: str, wait_s: float) -> None:
+    """Restart a node, and wait until its next incarnation answers."""
+    before = report_of(session, node).incarnation
+    session.admin("POST", f"/nodes/{node}/restart", incarnation=before)
+    wait_until(f"{node} is back", lambda: report_of(session, node).incarnation != before, wait_s)
+
+
+def nodes_table(nodes: Sequence[NodeStatus]) -> Table:
+    """A row for each node."""
+    rows = [(each.node, state(each.status), each.rack, each.address, each.slots, *_own(each.report)) for each in nodes]
+    return table(("node", "status", "rack", "address", "slots", "free", "memory", "uptime"), rows)
+
+
+def _own(report: NodeReport | None) -> tuple[object, ...]:
+    if report is None:
+        return None, None, None
+    free_bytes = sum(disk.free_bytes for disk in report.disks)
+    return size(free_bytes), size(report.memory_bytes), timedelta(seconds=int(report.uptime_s))
+
+
+@command(app, "nodes list", name="list")
+def list_nodes(session: Session) -> None:
+    """Show all nodes."""
+    nodes = cluster_status(session).nodes
+    session.show(nodes, nodes_table(nodes))
+
+
+@command(app, "nodes drain n2")
+def drain(session: Session, node: NodeId, wait: Wait = 30.0) -> None:
+    """Send new work away from a node, and wait for its requests.
+
+    Its health check answers 503 until undrain or a restart. It keeps its data, and still votes.
+    """
+    session.admin("PUT", f"/nodes/{node}/drain", draining=True)
+    wait_until(f"{node} has finished its requests", lambda: not report_of(session, node).requests, wait)
+    session.show(report_of(session, node), f"{node} drains, and has no request in progress")
+
+
+@command(app, "nodes undrain n2")
+def undrain(session: Session, node: NodeId) -> None:
+    """Return a draining node to service."""
+    session.show(session.admin("PUT", f"/nodes/{node}/drain", draining=False), f"{node} gets work again")
+
+
+@command(app, "nodes restart n2")
+def restart(session: Session, node: NodeId, wait: Wait = WAIT_S) -> None:
+    """Restart one node, whatever the state of the others."""
+    restart_and_wait(session, node, wait)
+    session.show(report_of(session, node), f"{node} has restarted")
+
+
+@command(app, "nodes logs n2")
+def logs(session: Session, node: NodeId) -> None:
+    """Print the last lines that a node has logged since it started."""
+    lines = session.admin("GET", f"/nodes/{node}/diagnostics")["log"]
+    session.show(lines, *lines)
+
+
+@command(disks_app, "disks")
+def disks(session: Session) -> None:
+    """Show the disks of all nodes."""
+    found, is_whole = reports(session)
+    pairs = [(node, disk) for node, report in found.items() for disk in report.disks]
+    rows = [
+        (node, disk.disk, state(disk.status), size(disk.size_bytes), size(disk.free_bytes), disk.path)
+        for node, disk in pairs
+    ]
+    listed = [{"node": node} | msgspec.structs.asdict(disk) for node, disk in pairs]
+    session.show(listed, table(("node", "disk", "status", "size", "free", "path"), rows))
+    raise typer.Exit(0 if is_whole and all(disk.status == "healthy" for _, disk in pairs) else 1)
