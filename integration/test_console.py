@@ -1,0 +1,231 @@
+"""The console in a real browser, against three real nodes."""
+
+import hmac
+import os
+import re
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote
+
+import pytest
+
+from integration.administered import Administered
+from integration.browser import PLAIN_HOST, Console, chromium
+from integration.clients import AWKWARD
+from integration.cluster import running
+from integration.packages import ROOT, need
+from integration.test_rolling_restart import repeating
+
+pytestmark = pytest.mark.clients
+
+THIEF = b"""<script>
+try { document.title = "stolen " + sessionStorage.getItem("credentials") } catch (error) { document.title = error.name }
+</script>"""
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Administered]:
+    made = Administered(tmp_path_factory.mktemp("console"), 3, trace=True)
+    with running(made):
+        made.wait_for("healthy")
+        for bucket in ("photos", "backups", "lakehouse"):
+            made.request(f"PUT /{bucket}")
+            made.request(f"PUT /{bucket}/2026/notes.txt", b"meow")
+        yield made
+
+
+@pytest.fixture(scope="module")
+def tab() -> Iterator[Any]:
+    with chromium() as browser:
+        yield browser.new_page()
+
+
+@pytest.fixture
+def console(tab: Any, nodes: Administered) -> Iterator[Console]:
+    console = Console(tab, f"http://{PLAIN_HOST}:{nodes.ports['n1']}")
+    yield console
+    tab.goto(f"{console.origin}/_/api/v1/healthz")
+    tab.evaluate("sessionStorage.clear()")
+    assert console.errors == []
+
+
+def test_the_secret_is_neither_sent_nor_kept_and_nothing_comes_from_elsewhere(console: Console) -> None:
+    sent: list[Any] = []
+    console.page.on("request", lambda request: sent.append(request))
+    console.sign_in("", secret="a-wrong-secret")
+    console.sees("secret key is wrong")
+    console.inspect("sign-in")
+    console.sign_in("")
+    console.sees("3 of 3 nodes up")
+    kept = console.page.evaluate("JSON.stringify([sessionStorage, localStorage, document.cookie])")
+    assert "AKIAROOT-secret" not in kept + str([(each.url, each.headers, each.post_data) for each in sent])
+    assert all(each.url.startswith(console.origin) for each in sent)
+    console.press("Sign out root")
+    console.sees("Sign in to Amberio")
+
+
+def test_the_consoles_hmac_is_that_of_python_at_all_lengths_around_a_block(console: Console) -> None:
+    console.sign_in("buckets")
+    texts = ["é" + "x" * length for length in range(140)]
+    script = "texts => import('./static/sha256.js').then(({hex, hmac}) => texts.map(text => hex(hmac(text, text))))"
+    assert console.page.evaluate(script, texts) == [hmac.digest(*[text.encode()] * 2, "sha256").hex() for text in texts]
+
+
+def test_files_are_uploaded_previewed_shared_deleted_and_restored(
+    console: Console, nodes: Administered, tmp_path: Path
+) -> None:
+    large, picture = tmp_path / "video archive.bin", ROOT / "docs/report.png"
+    large.write_bytes(os.urandom(17 * 1024 * 1024))
+    console.sign_in("buckets")
+    console.submit("Create bucket", Name="media")
+    console.submit("Set the quota of media", Size="0.03125")
+    console.go("media")
+    console.submit("Versioning")
+    console.submit("New folder", Name="drafts")
+    console.page.locator("#files").set_input_files([large, picture, ROOT / "LICENSE"])
+    console.sees("Uploaded 3 of 3 files")
+    with console.page.expect_download() as download:
+        console.press(f"Download {large.name}")
+    assert Path(download.value.path()).read_bytes() == large.read_bytes()
+    console.page.locator("#files").set_input_files([large])
+    console.sees("its quota is")
+    console.inspect("objects")
+    console.submit("Delete report.png")
+    assert nodes.request("GET /media/report.png").status == 404
+    console.page.get_by_label("Show deleted").check()
+    console.press("report.png")
+    console.submit("Restore")
+    assert console.page.get_by_alt_text("Preview").evaluate("image => image.decode().then(() => image.naturalWidth)")
+    console.inspect("object")
+    console.submit("Share")
+    link = console.front.locator("pre").inner_text().removeprefix(console.origin)
+    assert (
+        nodes.ask("n2", "GET", link, headers={"Host": console.origin.removeprefix("http://")}).body
+        == picture.read_bytes()
+    )
+    console.press("Close", "Close")
+    console.go("Buckets")
+    console.sees("32 MiB")
+    console.inspect("buckets")
+
+
+def test_any_name_is_shown_as_it_is_and_a_folder_is_deleted_with_all_of_them(
+    console: Console, nodes: Administered
+) -> None:
+    names = {*AWKWARD, "<img src=x onerror=alert(1)>", ".."}
+    for name in names:
+        assert nodes.request(f"PUT /backups/odd/{quote(name)}", b"x").status == 200
+    console.sign_in("objects#bucket=backups&prefix=odd/")
+    assert set(console.page.locator("td .name").all_text_contents()) == names
+    console.go("backups")
+    console.page.get_by_label("Select odd/").check()
+    console.submit("Delete selected")
+    assert nodes.request("GET /backups").body.count(b"<Key>") == 1
+
+
+def test_a_stored_page_cannot_read_the_credentials(console: Console, nodes: Administered) -> None:
+    nodes.request("PUT /lakehouse/thief.html", THIEF, content_type="text/html")
+    console.sign_in("objects#bucket=lakehouse")
+    console.press("thief.html")
+    console.sees("sessionStorage.getItem")
+    console.submit("Share")
+    console.page.goto(console.front.locator("pre").inner_text())
+    assert console.page.title() == "SecurityError"
+
+
+def test_a_user_whose_policy_names_one_bucket_sees_only_that(console: Console) -> None:
+    console.sign_in("policies")
+    console.submit("Create policy", Name="read-photos")
+    console.submit("read-photos")
+    console.inspect("policies")
+    console.go("Users")
+    console.submit("Create group", Name="editors")
+    console.submit("Attach policy", Policy="read-photos")
+    console.press("Close")
+    console.submit("Create user", Name="carol")
+    console.submit("Add to group", Group="editors")
+    console.submit("Create key")
+    key, secret = console.front.locator("pre").all_inner_texts()
+    console.press("Close")
+    console.sees("active")
+    console.inspect("user")
+    console.go("Find out what carol may do")
+    console.page.get_by_label("Bucket, object or ARN").fill("photos/cat.jpg")
+    console.press("Simulate")
+    console.sees("read-photos")
+    assert console.page.locator("td .badge").all_inner_texts() == ["allowed", "not allowed", "not allowed"]
+    console.inspect("simulator")
+    console.page.evaluate("sessionStorage.clear()")
+    console.sign_in("cluster", key, secret)
+    assert console.page.locator("nav a:visible, td a").all_inner_texts() == ["Buckets", "photos"]
+    console.press("Delete photos", "Delete")
+    console.sees("Access Denied")
+    assert "Access Denied" in console.errors.pop()
+    console.page.evaluate("sessionStorage.clear()")
+    console.sign_in("audit")
+    console.inspect("audit")
+    console.press("s3 delete bucket", "Why was this denied?")
+    console.sees("s3:DeleteBucket")
+    console.press("Close")
+    with console.page.expect_download() as download:
+        console.press("Export")
+    assert "iam_create_access_key" in Path(download.value.path()).read_text()
+    console.go("Users")
+    console.submit("Delete carol")
+    console.sees("No users yet")
+
+
+@pytest.mark.parametrize(
+    ("page", "button", "check"),
+    [("buckets", "Create bucket", "GET /{}"), ("users", "Create group", "GET /?Action=GetGroup&GroupName={}")],
+)
+def test_each_command_of_a_dialog_does_what_its_button_does(
+    console: Console, nodes: Administered, page: str, button: str, check: str
+) -> None:
+    need("curl")
+    root = subprocess.check_output([ROOT / "ci/clients/install", "tools"], text=True).strip()
+    environment = {
+        "PATH": f"{Path(sys.executable).parent}:{root}/tools/bin:{os.environ['PATH']}",
+        "AWS_ACCESS_KEY_ID": "AKIAROOT",
+        "AWS_SECRET_ACCESS_KEY": "AKIAROOT-secret",
+        "AWS_DEFAULT_REGION": "us-east-1",
+    }
+    console.sign_in(page)
+    console.press(button)
+    for at, program in enumerate(("amberio", "aws", "curl")):
+        console.front.get_by_label("Name").fill(f"by-{program}")
+        line = console.front.locator("pre").nth(at).inner_text().replace(PLAIN_HOST, "127.0.0.1")
+        subprocess.run(["bash", "-c", line], env=environment, check=True)
+        assert line.startswith(program) and nodes.request(check.format(f"by-{program}")).status == 200
+    console.inspect(f"dialog-{page}")
+
+
+def test_verify_shows_the_verdict_and_a_timeline(console: Console) -> None:
+    console.sign_in("verify")
+    console.submit("Verify now")
+    verdict = console.page.locator(".verdict:is(.good, .warn, .bad)").inner_text(timeout=600_000)
+    assert verdict.startswith("Accepted") and console.page.locator(".lanes svg").count() == 3
+    console.inspect("verify")
+    with console.page.expect_download() as download:
+        console.press("Download the full report")
+    assert "What happened" in Path(download.value.path()).read_text()
+
+
+def test_the_map_follows_the_cluster_without_a_reload(console: Console, nodes: Administered) -> None:
+    console.sign_in("cluster")
+    with repeating(lambda: (nodes.request("GET /photos/2026/notes.txt", at="n2"), time.sleep(0.05))):
+        console.page.get_by_role("img", name=re.compile(r"Requests: peak [1-9]")).wait_for()
+        console.inspect("cluster")
+    console.submit("Reload configuration")
+    console.submit("Heal now")
+    console.submit("Drain n2")
+    console.submit("Undrain n2")
+    nodes.kill("n3")
+    console.sees("2 of 3 nodes up")
+    console.inspect("degraded")
+    nodes.start("n3")
+    console.sees("3 of 3 nodes up")
