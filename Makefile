@@ -48,6 +48,7 @@ model: .venv/.ready  ## check every bounded model and refute every broken twin (
 	$(BIN)/checker model --spec keyrotation
 	$(BIN)/checker model --spec s3
 	$(BIN)/checker model --spec retention
+	$(BIN)/checker model --spec outbox
 	$(BIN)/checker model --deep --spec tiering
 
 mutants: .venv/.ready  ## show that the checker catches every deliberate bug, and never the honest node

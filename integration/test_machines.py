@@ -35,6 +35,7 @@ ELSEWHERE: Final = (
     "inline-row-drops-older",
     "list-merge-cut-unsaid",
     "list-passes-over-rot",
+    "lock-of-current-only",
     "mark-before-commit",
     "marker-below-prefix-widens-scan",
     "next-head-stays-set-aside",

@@ -63,6 +63,9 @@ class Inspected(Protocol):
     def under_way(self) -> list[str]:
         """The requests that nodes are working on."""
 
+    async def end_drill(self) -> list[str]:
+        """Stop the drill that has run beside the load, if there is one. Returns one line for each finding."""
+
     async def unrepaired(self) -> list[str]:
         """Wait until the nodes have repaired all damage. Returns one line for each piece that stays."""
 
@@ -175,6 +178,7 @@ class _Run:
     async def await_repairs(self, inspected: Inspected, held: Held, flush_traces: Callable[[], None]) -> None:
         """Leave the cluster to itself. The final reads would repair what they find, and hide upkeep that is broken."""
         with self._stage("repairs"):
+            self._problems += await inspected.end_drill()
             self._problems += await await_answers(inspected.under_way)
             self._problems += await inspected.unrepaired()
             if self._scenario.cluster.heal_every_s:

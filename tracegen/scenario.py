@@ -54,6 +54,7 @@ NEMESES: Final = (
 )
 LOSES_COPIES: Final = frozenset(("bit_rot", "bad_sectors", "disk_lost", "rotten_rows"))
 """Faults that destroy a node's copies: if two of them hit different nodes, there may be no other copy."""
+DRILLS: Final = ("failure_detector", "object_lock", "lifecycle", "deliveries")
 SYMBOLIC_TARGETS: Final = ("random", "next", "minority", "coordinator", "all")
 NODES_MAX: Final = 9
 DISKS_MAX: Final = 4
@@ -82,6 +83,7 @@ class ClusterShape:
       clients send and take bodies slowly, or hang up midway. Only in the simulator.
     - `racks`: the nodes are dealt to this many racks in turn; 0: each has its own.
     - `drill`: "failure_detector" ends a simulated run of three or more nodes with `backend/sim/detector_drill.py`.
+      The other DRILLS test the rules of buckets beside a load of S3 clients (`systems/amberio/drills`).
     - `apis`: with "mixed", the nodes also serve gRPC, and S3 clients use all three APIs. Not in the simulator.
     """
 
@@ -323,6 +325,8 @@ def parse(table: Mapping[str, object], path: Path) -> Scenario:
         reader.fault(key, f"makes {scenario.bucket!r} the bucket", "use 3 to 63 lower-case letters, digits and hyphens")
     if cluster.apis == "mixed" and (workload.api, workload.versioning) != ("s3", "off"):
         reader.fault("cluster.apis", "is mixed", 'it needs a workload with api = "s3" and no versioning')
+    if cluster.drill in DRILLS[1:] and workload.api != "s3":
+        reader.fault("cluster.drill", f"is {cluster.drill!r}", 'it needs workload.api = "s3"')
     if archive.holds and (wrong := _no_import(scenario)):
         reader.fault("archive.holds", f"is {archive.holds}", wrong)
     reader.finish()
@@ -361,7 +365,7 @@ def _cluster(reader: TableReader) -> ClusterShape:
         limits=reader.choice("limits", "usual", ("usual", "small")),
         racks=reader.integer("racks", 0, 0, NODES_MAX),
         apis=reader.choice("apis", "one", ("one", "mixed")),
-        drill=reader.choice("drill", "none", ("none", "failure_detector") if nodes >= 3 else ("none",)),
+        drill=reader.choice("drill", "none", ("none", *DRILLS) if nodes >= 3 else ("none",)),
     )
     reader.finish()
     return shape

@@ -74,7 +74,16 @@ def test_a_kept_log_has_as_many_states_as_its_model_promises(path: Path) -> None
 
 @pytest.mark.parametrize(
     "spec",
-    [pytest.param("register", marks=pytest.mark.deep), "tiering", "bucket", "volume", "keyrotation", "retention", "s3"],
+    [
+        pytest.param("register", marks=pytest.mark.deep),
+        "tiering",
+        "bucket",
+        "volume",
+        "keyrotation",
+        "retention",
+        "outbox",
+        "s3",
+    ],
 )
 def test_every_check_of_a_model_belongs_to_a_promise(spec: str) -> None:
     """Except for types, and for the checks that a model takes only steps of the protocol."""

@@ -9,6 +9,7 @@ from typing import Final
 
 import msgspec
 
+from ci.fuzz import rules
 from impl.access import policy
 from impl.access.auth import Payload, PayloadKind
 from impl.access.policy import AccessRequest
@@ -294,6 +295,7 @@ TARGETS: Final = (
     Target("aws-chunked", _chunked, _of_chunks()),
     Target("xml", _xml, tuple(bytes([at]) + body for at, body in enumerate((*_XML, _BOMB)))),
     Target("query", _query, _QUERIES),
+    Target("rules", rules.read, rules.SEEDS),
     Target("form", _form, _of_forms()),
     Target("policy", _policy, _of_policies()),
 )

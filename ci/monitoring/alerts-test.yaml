@@ -126,6 +126,13 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'amberio_undelivered_oldest_seconds', values: 800x59 1000x60}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioTargetLagging"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
       - {series: 'amberio_unshipped_oldest_seconds', values: 200x59 400x60}
     promql_expr_test:
       - *quiet

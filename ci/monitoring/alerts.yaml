@@ -134,6 +134,14 @@ groups:
           summary: "{{ $labels.instance }} does not reach the archive."
           description: Its /_/api/v1/archive has the error. Write-through fails, and write-back falls behind.
 
+      - alert: AmberioTargetLagging
+        expr: max without (instance) (amberio_undelivered_oldest_seconds) > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Notifications or replicas wait more than 15 minutes for the target {{ $labels.target }}."
+          description: The nodes' logs have the error. At s3.rules.backlog_max, writes to the bucket are refused.
+
       - alert: AmberioArchiveLagging
         expr: amberio_unshipped_oldest_seconds > 300
         for: 5m

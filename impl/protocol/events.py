@@ -390,7 +390,7 @@ class Answer(Event, frozen=True, tag="Answer", kw_only=True):
 
 
 class Guard(Event, frozen=True, tag="Guard", kw_only=True):
-    """A change has met the lock of a version, and was allowed or not. `spec/retention.toml` replays these.
+    """A change has met the lock of a version, and was allowed or not. `spec/manifests/guards.toml` replays these.
 
     It `removes` the version, or else asks for the retention in `mode` and `until_ms`. `quorum_time_ms` is the time that
     most clocks had reached.

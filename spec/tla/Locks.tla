@@ -1,8 +1,8 @@
 -------------------------------- MODULE Locks --------------------------------
 (***************************************************************************)
 (* The lock of a version, and what it forbids.  There is no state here:    *)
-(* Retention uses these guards, and spec/retention.toml compares them with *)
-(* what real nodes decided.  The code is impl/protocol/retention.py.       *)
+(* Retention uses these guards, and manifests/guards.toml compares them    *)
+(* with what real nodes decided.  The code is impl/protocol/retention.py.  *)
 (***************************************************************************)
 EXTENDS Integers
 

@@ -30,6 +30,7 @@ from tracegen.backend.sim.node import EPOCH_MS, SimNode, quiet_logs
 from tracegen.backend.sim.old_copies import old_for_certain
 from tracegen.backend.sim.rest import Rest
 from tracegen.backend.sim.rotting import page_of, rot_database
+from tracegen.backend.sim.rules import DRILLS, SimCourier
 from tracegen.backend.sim.settings import SECRET, cluster_table, draw_archive_limits, draw_limits, settings_of
 from tracegen.backend.sim.vfs import SimDisk
 from tracegen.places import RunPlaces
@@ -151,6 +152,9 @@ class SimCluster:
             )
             for name in self._names
         }
+        self._drill = DRILLS[shape.drill](self, seed, self._now_ms) if shape.drill in DRILLS else None
+        for node in self._nodes.values():
+            node.courier = SimCourier(self._drill, f"{seed}/{node.name}") if self._drill else None
         self._rest = Rest(tuple(self._nodes.values()), shape, archive)
         self.pace = random.Random(f"{seed}/pace") if shape.limits == "small" else None
         """Draws how slowly clients send and take bodies; None if they do so at once."""
@@ -230,6 +234,12 @@ class SimCluster:
         await asyncio.gather(*(node.start(is_new=True) for node in self._nodes.values()))
         await asyncio.sleep(0.1)  # until they are connected
         self._keep_watch()
+        if self._drill is not None:
+            await self._drill.begin()
+
+    async def end_drill(self) -> list[str]:
+        """See `run.Inspected`."""
+        return [] if self._drill is None else await self._drill.end()
 
     async def unrepaired(self) -> list[str]:
         """See `run.Inspected`. From now on, clients are prompt."""

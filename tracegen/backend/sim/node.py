@@ -18,6 +18,7 @@ from impl.api.http.exchange import Answer, Operation, Request, answer_to
 from impl.api.http.routes import HotRoutes, Route
 from impl.api.native import NativeApi
 from impl.api.s3.api import S3Api
+from impl.api.s3.jobs.courier import Courier
 from impl.archive.bucket import Bucket
 from impl.archive.face import Archive
 from impl.archive.remote import RemoteArchive
@@ -164,6 +165,8 @@ class SimNode:
         self.failed: list[str] = []
         self.violations: dict[str, None] = {}
         self.is_dark = False
+        self.courier: Courier | None = None
+        """With one, the node runs the jobs that carry out the rules of buckets."""
         self._settings = settings
         self._table = table
         self._loop = loop
@@ -221,6 +224,8 @@ class SimNode:
         now.routes = HotRoutes(now.all_routes)
         self._network.listen(self.name, running.rpc, now.context)
         now.context.run(running.serve_buckets, s3.adopt_bucket, s3.end_uploads)
+        if self.courier is not None:
+            now.context.run(running.run, s3.jobs(self.courier))
         self._loop.create_task(self._watch(now, running), context=now.context)
 
     def kill(self, *, power_cut: bool) -> int:

@@ -13,6 +13,7 @@ from impl.archive.retries import Limits as ArchiveLimits
 from impl.archive.settings import ArchiveSettings, ScanSettings, read_archive
 from impl.cluster.registry.embedded import Cluster as ClusterTable
 from impl.cluster.registry.embedded import Wanted
+from impl.config.rules import RuleSettings
 from impl.config.section import Faults, Section
 from impl.config.settings import (
     Address,
@@ -30,6 +31,7 @@ from impl.config.settings import (
 from impl.errors import ConfigError
 from impl.protocol.placement import Site, place
 from tracegen.archive.shape import IMPORT_PAGE, ArchiveShape
+from tracegen.backend.sim import rules
 from tracegen.backend.sim.small_limits import PIECE_BYTES, SMALL_SHARE
 from tracegen.errors import HarnessError
 from tracegen.scenario import ClusterShape
@@ -64,7 +66,7 @@ def settings_of(
         trace=TraceSettings(traces is not None, traces),
         logging=LoggingSettings(),
         routes={},
-        s3=S3Settings(anonymous=True, part_bytes_min=1),
+        s3=S3Settings(anonymous=True, part_bytes_min=1, rules=rules.SETTINGS.get(shape.drill, RuleSettings())),
         native=NativeSettings(anonymous=True),
         archive=_archive_settings(archive),
         init_scan=ScanSettings(archive.holds > 0, IMPORT_PAGE),

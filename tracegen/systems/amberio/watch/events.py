@@ -37,7 +37,7 @@ class Stop(Line, tag=True, gc=False, kw_only=True):
 
 
 class Guard(Line, tag=True, gc=False, kw_only=True):
-    """A decision of object lock, which is no step of the register. `spec/retention.toml` replays it."""
+    """A decision of object lock, which is no step of the register. `spec/manifests/guards.toml` replays it."""
 
 
 class Scan(Line, tag=True, gc=False, kw_only=True):

@@ -1,0 +1,87 @@
+"""What all drills share: a few clients that repeat one story, each request at a node chosen by chance."""
+
+import asyncio
+import random
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Mapping
+from contextlib import closing
+from itertools import count
+from typing import Final
+
+from tracegen.backend.face import Answer, Cluster
+from tracegen.errors import HarnessError, Lost, NotSent
+
+CLIENTS: Final = 3
+DEADLINE_S: Final = 0.4
+PAUSE_S: Final = 0.05
+PATIENCE_S: Final = 30
+"""How long the cluster has for what is left to do once all faults are healed."""
+FINDINGS_MAX: Final = 10
+DAY_S: Final = 0.4
+"""The length of a day for lifecycle rules."""
+NO_ANSWER: Final = Answer(503, {}, b"")
+
+
+class Drill(ABC):
+    """`now_ms` is the true time. Stories add to `wrong` what must never happen."""
+
+    def __init__(self, cluster: Cluster, seed: str, now_ms: Callable[[], int]) -> None:
+        self.chance = random.Random(f"{seed}/drill")
+        self.now_ms = now_ms
+        self.wrong: list[str] = []
+        self._cluster = cluster
+        self._numbers = count()
+        self._clients: list[asyncio.Task[None]] = []
+        self._is_over = False
+
+    @abstractmethod
+    async def prepare(self) -> None:
+        """Create the buckets."""
+
+    @abstractmethod
+    async def story(self, number: int) -> None:
+        """Send some requests, and judge the answers."""
+
+    @abstractmethod
+    async def outstanding(self) -> list[str]:
+        """What must be done in the end, and is not yet."""
+
+    async def begin(self) -> None:
+        """Start the clients, before any fault."""
+        await self.prepare()
+        self._clients = [asyncio.create_task(self._client()) for _ in range(CLIENTS)]
+
+    async def end(self) -> list[str]:
+        """Stop them, once all faults are healed. Returns one line for each finding."""
+        self._is_over = True
+        await asyncio.gather(*self._clients)
+        for _ in range(PATIENCE_S):
+            if self.wrong or not await self.outstanding():
+                return self.wrong[:FINDINGS_MAX]
+            await asyncio.sleep(1)
+        return [f"after {PATIENCE_S} s of rest, {line}" for line in await self.outstanding()][:FINDINGS_MAX]
+
+    async def ask(self, method: str, target: str, body: str = "", headers: Mapping[str, str] | None = None) -> Answer:
+        """The answer, or NO_ANSWER."""
+        try:
+            with closing(self._cluster.connection(self.chance.choice(self._cluster.nodes))) as connection:
+                return await connection.request(method, target, [*(headers or {}).items()], body.encode(), DEADLINE_S)
+        except (Lost, NotSent):
+            return NO_ANSWER
+
+    async def configure(self, target: str, body: str = "", headers: Mapping[str, str] | None = None) -> None:
+        """Create or configure a bucket. Raises HarnessError."""
+        for _ in range(PATIENCE_S):
+            if (answer := await self.ask("PUT", target, body, headers)).status == 200:
+                return
+        raise HarnessError(f"PUT {target} is answered with {answer.status}: {answer.body[:300]!r}")
+
+    async def _client(self) -> None:
+        while not self._is_over and not self.wrong:
+            await self.story(next(self._numbers))
+            await asyncio.sleep(PAUSE_S)
+
+
+def xml(**elements: object) -> str:
+    """Elements with this content, one after the other."""
+    return "".join(f"<{name}>{content}</{name}>" for name, content in elements.items())

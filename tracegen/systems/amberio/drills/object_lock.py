@@ -1,0 +1,102 @@
+"""Tries every way to get rid of a locked version. Checks the promises of spec/tla/Retention.tla by the true time."""
+
+import asyncio
+from datetime import UTC, datetime
+from typing import Final
+
+from tracegen.backend.face import Answer
+from tracegen.systems.amberio.drills.drill import Drill, xml
+from tracegen.systems.amberio.workload.native import BLOBS
+from tracegen.systems.amberio.workload.shapes import header
+
+LOCKED, BY_DEFAULT = "/locked", "/locked-by-default"
+RETENTION_MS: Final = 1200
+LATENCY_MS: Final = 1000
+"""By how much a delayed ping may make a default retention start early."""
+ATTACKS: Final = 6
+_MODES: Final = ("COMPLIANCE", "GOVERNANCE")
+_UNTIL: Final = "x-amz-object-lock-retain-until-date"
+_BYPASS: Final = {"x-amz-bypass-governance-retention": "true"}
+
+
+class ObjectLockDrill(Drill):
+    """Each story locks one version and attacks it. A lifecycle rule attacks all that are noncurrent."""
+
+    async def prepare(self) -> None:
+        """See `Drill`."""
+        self._retained: list[str] = []
+        for bucket in (LOCKED, BY_DEFAULT):
+            await self.configure(bucket, headers={"x-amz-bucket-object-lock-enabled": "true"})
+        rule = xml(Rule=xml(Status="Enabled", NoncurrentVersionExpiration=xml(NoncurrentDays=1)))
+        await self.configure(f"{LOCKED}?lifecycle", xml(LifecycleConfiguration=rule))
+        default = xml(ObjectLockEnabled="Enabled", Rule=xml(DefaultRetention=xml(Mode="COMPLIANCE", Days=1)))
+        await self.configure(f"{BY_DEFAULT}?object-lock", xml(ObjectLockConfiguration=default))
+
+    async def story(self, number: int) -> None:
+        """See `Drill`."""
+        await self.chance.choice((self._retain, self._retain, self._hold, self._rely_on_default))(f"k{number}")
+
+    async def outstanding(self) -> list[str]:
+        """A retention ends."""
+        self._retained = [each for each in self._retained if (await self.ask("DELETE", each)).status != 204]
+        return [f"{each} cannot be deleted, though its retention is over" for each in self._retained]
+
+    async def _retain(self, key: str) -> None:
+        mode, other = self.chance.sample(_MODES, 2)
+        until_ms, rights = self.now_ms() + RETENTION_MS, _BYPASS if mode == "COMPLIANCE" else {}
+        lock = {"x-amz-object-lock-mode": mode, _UNTIL: _iso(until_ms)}
+        if not (version := _version(await self.ask("PUT", f"{LOCKED}/{key}", key, lock))):
+            return
+        self._retained.append(target := f"{LOCKED}/{key}?versionId={version}")
+        weaker = ("", xml(Mode=mode, RetainUntilDate=_iso(until_ms - 1)), xml(Mode=other, RetainUntilDate=lock[_UNTIL]))
+        for _ in range(ATTACKS):
+            await self.ask("PUT", f"{target}&retention", xml(Retention=self.chance.choice(weaker)), rights)
+            found = await self._attack(key, version, rights)
+            left = {name: header(found, name.encode()) for name in lock}
+            if found.status < 500 and left != lock and self.now_ms() < until_ms:
+                self.wrong.append(
+                    f"{target} had {lock}; {until_ms - self.now_ms()} ms before, it is {found.status} {left}"
+                )
+                return
+
+    async def _hold(self, key: str) -> None:
+        """The hold races with a delete: if it is acknowledged, it has won."""
+        if not (version := _version(await self.ask("PUT", f"{LOCKED}/{key}", key))):
+            return
+        target = f"{LOCKED}/{key}?versionId={version}"
+        holding = self.ask("PUT", f"{target}&legal-hold", xml(LegalHold=xml(Status="ON")))
+        held, _ = await asyncio.gather(holding, self._attack(key, version, _BYPASS))
+        for _ in range(ATTACKS if held.status == 200 else 0):
+            if (await self._attack(key, version, _BYPASS)).status == 404:
+                self.wrong.append(f"{target} is gone in spite of its legal hold")
+                return
+
+    async def _rely_on_default(self, key: str) -> None:
+        least = _iso(self.now_ms() + 86_400_000 - LATENCY_MS)
+        await self.ask("PUT", f"{BY_DEFAULT}/{key}", key)
+        found = await self.ask("HEAD", f"{BY_DEFAULT}/{key}")
+        if found.status == 200 and (until := header(found, _UNTIL.encode()) or "") < least:
+            self.wrong.append(f"{BY_DEFAULT}/{key} is retained until {until!r}, not for a day, until {least}")
+
+    async def _attack(self, key: str, version: str, rights: dict[str, str]) -> Answer:
+        """Send one request that might harm the version, and then read it."""
+        path, target = f"{LOCKED}/{key}", f"{LOCKED}/{key}?versionId={version}"
+        attacks: tuple[tuple[str, str, str, dict[str, str]], ...] = (
+            ("DELETE", target, "", rights),
+            ("POST", f"{LOCKED}?delete", xml(Delete=xml(Object=xml(Key=key, VersionId=version))), rights),
+            ("DELETE", f"{BLOBS}{path}?version={version}", "", {}),
+            ("DELETE", path, "", {}),
+            ("PUT", path, "", {"x-amz-copy-source": target}),
+            ("DELETE", f"{target}&tagging", "", {}),
+        )
+        await self.ask(*self.chance.choice(attacks))
+        await asyncio.sleep(self.chance.random() * RETENTION_MS / 1000 / ATTACKS)
+        return await self.ask("GET", target)
+
+
+def _version(answer: Answer) -> str | None:
+    return header(answer, b"x-amz-version-id") if answer.status == 200 else None
+
+
+def _iso(at_ms: int) -> str:
+    return f"{datetime.fromtimestamp(at_ms // 1000, UTC):%Y-%m-%dT%H:%M:%S}.{at_ms % 1000:03}Z"
