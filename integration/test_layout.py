@@ -130,12 +130,16 @@ def test_administration_is_below_its_api_and_no_api_knows_the_commands() -> None
     assert offenders(sources("impl/api"), ("impl.cli",)) == []
 
 
+def test_the_rules_of_buckets_are_pure() -> None:
+    assert offenders(sources("impl/rules"), ("asyncio", "time", "impl.doors", "impl.access", *RANKS[1:])) == []
+
+
 def test_s3_has_layers() -> None:
     """From the bottom: the wire format, operations on buckets, those on objects, and the table of all operations."""
     s3 = "impl.api.s3"
     above = [f"{s3}.{path.stem}" for path in (ROOT / "impl/api/s3").iterdir() if path.stem not in ("wire", "__init__")]
     assert offenders(sources("impl/api/s3/wire"), tuple(above)) == []
-    table = (f"{s3}.operations", f"{s3}.routing", f"{s3}.api")
+    table = tuple(f"{s3}.{name}" for name in ("operations", "rule_operations", "rows", "routing", "jobs", "api"))
     assert offenders(sources("impl/api/s3/bucket"), (*table, f"{s3}.object")) == []
     assert offenders(sources("impl/api/s3/object"), table) == []
 

@@ -4,7 +4,8 @@ from collections.abc import Iterable
 from typing import Final
 
 from impl.api.s3.access import OF_ANY_KEY, OF_EACH
-from impl.api.s3.operations import ROWS, Row
+from impl.api.s3.operations import ROWS
+from impl.api.s3.rows import Row
 from impl.api.s3.wishes import EVERYWHERE, Wishes
 
 _PERMISSIONS: Final = {OF_ANY_KEY: "any key", OF_EACH: "`s3:DeleteObject` for each object"}

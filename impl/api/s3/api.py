@@ -30,8 +30,8 @@ from impl.api.s3.jobs.running import Jobs
 from impl.api.s3.object import locks, replicas
 from impl.api.s3.object.object_keys import ObjectKeys
 from impl.api.s3.object.objects import PUT_BYTES_MAX
-from impl.api.s3.operations import Handlers, Row
 from impl.api.s3.routing import operation_of
+from impl.api.s3.rows import Handlers, Row
 from impl.api.s3.website import Websites
 from impl.api.s3.wire import form_upload, lock_headers
 from impl.api.s3.wire.error_answers import answer, error_xml
@@ -110,7 +110,8 @@ class S3Api:
             if not isinstance(error, AmberioError):
                 log.exception("S3 request failed", path=request.path, request_id=request.request_id)
             answer = self.refusal(request, error)
-        if request.bucket.documents.logging if request.bucket else answer.status == AccessDenied.status:
+        may_be_logged = request.bucket.documents.logging if request.bucket else answer.status == AccessDenied.status
+        if may_be_logged:
             await self._logs.add(Served(request, answer, int((self._clock.monotonic_s() - began_s) * 1000)))
         if _answers_instead_of_continue(request):
             request.keep_alive = False

@@ -21,6 +21,7 @@ from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, declared_by, is_about_checksum
 from impl.api.s3.wire.errors import AccessDenied, InvalidArgument, InvalidURI, MissingRequestBody
 from impl.api.s3.wire.form_upload import FormUpload
+from impl.api.s3.wire.lock_headers import BYPASS
 from impl.api.s3.wire.names import Target
 from impl.api.s3.wire.shapes import Owner
 from impl.errors import AmberioError, OutcomeUnknown
@@ -84,7 +85,7 @@ class Call(msgspec.Struct, frozen=True):
 
     def bypasses_governance(self, key: str) -> bool:
         """Does the requester ask to override this object's retention in governance mode, and have the right to?"""
-        is_asked = self.headers.get("x-amz-bypass-governance-retention", "").lower() == "true"
+        is_asked = self.headers.get(BYPASS, "").lower() == "true"
         return is_asked and self.may("s3:BypassGovernanceRetention", key)
 
     @property

@@ -3,48 +3,26 @@
 Routing, access control, metrics and `docs/s3.md` (`make reference`) all read these rows.
 """
 
-import re
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from typing import Final
 
-import msgspec
-
 from impl.api.http.exchange import Answer
-from impl.api.node_face import ObjectNode
-from impl.api.s3 import wishes
-from impl.api.s3.access import OF_ANY_KEY, OF_EACH, Place
-from impl.api.s3.bucket.buckets import Buckets
-from impl.api.s3.bucket.configuration import Configuration
-from impl.api.s3.bucket.lists import Lists
-from impl.api.s3.bucket.permissions import Permissions
-from impl.api.s3.bucket.properties import Properties
-from impl.api.s3.bucket.rules import Rules
+from impl.api.s3.access import OF_ANY_KEY, OF_EACH
 from impl.api.s3.call import Call, xml_answer
-from impl.api.s3.object.amendments import Amendments
-from impl.api.s3.object.deletes import Deletes
-from impl.api.s3.object.locks import Locks
-from impl.api.s3.object.multipart import Multipart
-from impl.api.s3.object.object_attributes import ObjectAttributes
-from impl.api.s3.object.object_keys import ObjectKeys
-from impl.api.s3.object.objects import Objects
-from impl.api.s3.object.posts import Posts
-from impl.api.s3.object.restores import Restores
-from impl.api.s3.select.queries import Queries
+from impl.api.s3.rows import Handle, Handlers, Row, row
+from impl.api.s3.rule_operations import RULE_ROWS
 from impl.api.s3.wire import errors, sse, xml
 from impl.api.s3.wire.errors import S3Error
-from impl.api.s3.wire.xml_structs import paths_in
+from impl.api.s3.wire.lock_headers import BYPASS
 from impl.api.s3.wishes import (
     APPENDING,
-    DEFAULT_EVENT_HOLD,
     DIRECTORY_BUCKETS,
     DISPLAYED,
     ENCRYPTION_OF_READS,
     EVENT_HOLDS,
-    EVENT_RETENTION,
     GRANTEE,
     GRANTS_BY_MAIL,
     IN_DIRECTORIES,
-    LOCK_TOKEN,
     LOCKED_OUT,
     MFA,
     MFA_DELETE,
@@ -53,69 +31,7 @@ from impl.api.s3.wishes import (
     OTHER_CHECKSUMS,
     OTHER_PART_CHECKSUMS,
     RESTORED,
-    Inputs,
-    Wishes,
 )
-from impl.doors import Clock
-from impl.rules.access_logs import BucketLoggingStatus
-from impl.rules.lifecycle import LifecycleConfiguration
-from impl.rules.replication import ReplicationConfiguration
-
-Handle = Callable[[Call], Awaitable[Answer]]
-
-
-class Handlers:
-    """The handlers of all operations, on one node."""
-
-    def __init__(self, node: ObjectNode, buckets: Buckets, clock: Clock, part_bytes_min: int, keys: ObjectKeys) -> None:
-        self.buckets = buckets
-        self.configuration = Configuration(node, buckets, clock)
-        self.properties = Properties(self.configuration)
-        self.permissions = Permissions(self.configuration)
-        self.lists = Lists(node)
-        self.objects = Objects(node, buckets, keys)
-        self.attributes = ObjectAttributes(self.objects)
-        self.deletes = Deletes(node, buckets)
-        self.amendments = Amendments(buckets, self.objects)
-        self.locks = Locks(self.objects, self.amendments)
-        self.rules = Rules(self.configuration, buckets)
-        self.restores = Restores(buckets, self.objects, self.amendments)
-        self.multipart = Multipart(node, buckets, self.objects, clock, part_bytes_min)
-        self.queries = Queries(node, self.objects)
-        self.posts = Posts(self.objects)
-
-
-class Row(msgspec.Struct, frozen=True):
-    """One operation. `name` is AWS's; `metric` is the same name in snake case, as the Python SDK writes it.
-
-    `action` is the permission that it needs, as bucket policies name it, or OF_EACH or OF_ANY_KEY (`access.py`).
-    `given` is a header, or a query argument with a leading `?`, that distinguishes operations at the same place.
-    """
-
-    name: str
-    place: Place
-    action: str
-    serve: Callable[[Handlers], Handle]
-    inputs: Inputs
-    metric: str
-    given: str = ""
-
-
-def _row(
-    name: str,
-    place: str,
-    serve: Callable[[Handlers], Handle],
-    honours: str = "",
-    harmless: tuple[Wishes, ...] = (),
-    refuses: tuple[Wishes, ...] = (),
-    given: str = "",
-    needs: str = "",
-) -> Row:
-    """A row from its texts. An operation needs the permission of its own name, unless it says what it `needs`."""
-    method, level, sub_resource = f"{place} ".split(" ")[:3]
-    inputs = Inputs.of(honours, harmless, refuses)
-    metric = "s3_" + re.sub("(?<!^)(?=[A-Z])", "_", name).lower()
-    return Row(name, (method, level, sub_resource), needs or f"s3:{name}", serve, inputs, metric, given)
 
 
 def _unset(error: type[S3Error]) -> Callable[[Handlers], Handle]:
@@ -141,9 +57,9 @@ def _none_of(kind: str, sub_resource: str, root: str) -> tuple[Row, ...]:
     name, place = f"{kind}Configuration", f"bucket {sub_resource}"
     empty, absent = _nothing_set(root, "<IsTruncated>false</IsTruncated>"), _unset(errors.NoSuchConfiguration)
     return (
-        _row(f"ListBucket{name}s", f"GET {place}", empty, harmless=(NO_PAGES,), needs=f"s3:Get{name}"),
-        _row(f"GetBucket{name}", f"GET {place}", absent, "?id", given="?id", needs=f"s3:Get{name}"),
-        _row(f"DeleteBucket{name}", f"DELETE {place}", absent, "?id", needs=f"s3:Put{name}"),
+        row(f"ListBucket{name}s", f"GET {place}", empty, harmless=(NO_PAGES,), needs=f"s3:Get{name}"),
+        row(f"GetBucket{name}", f"GET {place}", absent, "?id", given="?id", needs=f"s3:Get{name}"),
+        row(f"DeleteBucket{name}", f"DELETE {place}", absent, "?id", needs=f"s3:Put{name}"),
     )
 
 
@@ -173,7 +89,6 @@ _CORS_RULE: Final = (
     "CORSRule/ID CORSRule/AllowedHeader CORSRule/AllowedMethod CORSRule/AllowedOrigin CORSRule/ExposeHeader "
     "CORSRule/MaxAgeSeconds"
 )
-_BYPASS: Final = "x-amz-bypass-governance-retention"
 _ROUTE: Final = "RoutingRules/RoutingRule/"
 _WEBSITE: Final = (
     "IndexDocument/Suffix ErrorDocument/Key RedirectAllRequestsTo/HostName RedirectAllRequestsTo/Protocol "
@@ -181,14 +96,14 @@ _WEBSITE: Final = (
     f"{_ROUTE}Redirect/HttpRedirectCode {_ROUTE}Redirect/Protocol {_ROUTE}Redirect/ReplaceKeyPrefixWith "
     f"{_ROUTE}Redirect/ReplaceKeyWith"
 )
-_DELETED: Final = f"{_BYPASS} Object/Key Object/VersionId Object/ETag Object/LastModifiedTime Object/Size Quiet"
+_DELETED: Final = f"{BYPASS} Object/Key Object/VersionId Object/ETag Object/LastModifiedTime Object/Size Quiet"
 _PART: Final = (
     "Part/PartNumber Part/ETag Part/ChecksumCRC32 Part/ChecksumCRC32C Part/ChecksumCRC64NVME Part/ChecksumSHA1 "
     "Part/ChecksumSHA256"
 )
 
 ROWS: Final = (
-    _row(
+    row(
         "ListBuckets",
         "GET service",
         lambda on: on.buckets.list,
@@ -197,7 +112,7 @@ ROWS: Final = (
         needs=OF_ANY_KEY,
     ),
     # -- buckets
-    _row(
+    row(
         "CreateBucket",
         "PUT bucket",
         lambda on: on.buckets.create,
@@ -206,9 +121,9 @@ ROWS: Final = (
         refuses=(IN_DIRECTORIES,),
         needs=OF_ANY_KEY,
     ),
-    _row("HeadBucket", "HEAD bucket", lambda on: on.buckets.head, needs="s3:ListBucket"),
-    _row("DeleteBucket", "DELETE bucket", lambda on: on.multipart.delete_bucket),
-    _row(
+    row("HeadBucket", "HEAD bucket", lambda on: on.buckets.head, needs="s3:ListBucket"),
+    row("DeleteBucket", "DELETE bucket", lambda on: on.multipart.delete_bucket),
+    row(
         "ListObjects",
         "GET bucket",
         lambda on: on.lists.version_1,
@@ -216,7 +131,7 @@ ROWS: Final = (
         (RESTORED,),
         needs="s3:ListBucket",
     ),
-    _row(
+    row(
         "ListObjectsV2",
         "GET bucket",
         lambda on: on.lists.version_2,
@@ -225,7 +140,7 @@ ROWS: Final = (
         given="?list-type",
         needs="s3:ListBucket",
     ),
-    _row(
+    row(
         "ListObjectVersions",
         "GET bucket versions",
         lambda on: on.lists.versions,
@@ -233,16 +148,16 @@ ROWS: Final = (
         (RESTORED,),
         needs="s3:ListBucketVersions",
     ),
-    _row(
+    row(
         "ListMultipartUploads",
         "GET bucket uploads",
         lambda on: on.multipart.list_uploads,
         f"{_PAGE} ?key-marker ?max-uploads ?upload-id-marker",
         needs="s3:ListBucketMultipartUploads",
     ),
-    _row("GetBucketLocation", "GET bucket location", lambda on: on.buckets.location),
-    _row("GetBucketVersioning", "GET bucket versioning", lambda on: on.configuration.versioning),
-    _row(
+    row("GetBucketLocation", "GET bucket location", lambda on: on.buckets.location),
+    row("GetBucketVersioning", "GET bucket versioning", lambda on: on.configuration.versioning),
+    row(
         "PutBucketVersioning",
         "PUT bucket versioning",
         lambda on: on.configuration.put_versioning,
@@ -250,8 +165,8 @@ ROWS: Final = (
         (MFA,),
         (MFA_DELETE,),
     ),
-    _row("GetBucketAcl", "GET bucket acl", lambda on: on.permissions.acl),
-    _row(
+    row("GetBucketAcl", "GET bucket acl", lambda on: on.permissions.acl),
+    row(
         "PutBucketAcl",
         "PUT bucket acl",
         lambda on: on.permissions.put_acl,
@@ -259,54 +174,52 @@ ROWS: Final = (
         (DISPLAYED,),
         (GRANTS_BY_MAIL,),
     ),
-    _row("GetBucketPolicy", "GET bucket policy", lambda on: on.permissions.policy),
-    _row("PutBucketPolicy", "PUT bucket policy", lambda on: on.permissions.put_policy, "body", (LOCKED_OUT,)),
-    _row("DeleteBucketPolicy", "DELETE bucket policy", lambda on: on.permissions.delete_policy),
-    _row("GetBucketPolicyStatus", "GET bucket policyStatus", lambda on: on.permissions.policy_status),
-    _row(
+    row("GetBucketPolicy", "GET bucket policy", lambda on: on.permissions.policy),
+    row("PutBucketPolicy", "PUT bucket policy", lambda on: on.permissions.put_policy, "body", (LOCKED_OUT,)),
+    row("DeleteBucketPolicy", "DELETE bucket policy", lambda on: on.permissions.delete_policy),
+    row("GetBucketPolicyStatus", "GET bucket policyStatus", lambda on: on.permissions.policy_status),
+    row(
         "GetPublicAccessBlock",
         "GET bucket publicAccessBlock",
         lambda on: on.permissions.block,
         needs="s3:GetBucketPublicAccessBlock",
     ),
-    _row(
+    row(
         "PutPublicAccessBlock",
         "PUT bucket publicAccessBlock",
         lambda on: on.permissions.put_block,
         "BlockPublicAcls IgnorePublicAcls BlockPublicPolicy RestrictPublicBuckets",
         needs="s3:PutBucketPublicAccessBlock",
     ),
-    _row(
+    row(
         "DeletePublicAccessBlock",
         "DELETE bucket publicAccessBlock",
         lambda on: on.permissions.delete_block,
         needs="s3:PutBucketPublicAccessBlock",
     ),
-    _row("GetBucketOwnershipControls", "GET bucket ownershipControls", lambda on: on.permissions.ownership),
-    _row(
+    row("GetBucketOwnershipControls", "GET bucket ownershipControls", lambda on: on.permissions.ownership),
+    row(
         "PutBucketOwnershipControls",
         "PUT bucket ownershipControls",
         lambda on: on.permissions.put_ownership,
         "Rule/ObjectOwnership",
     ),
-    _row(
+    row(
         "DeleteBucketOwnershipControls",
         "DELETE bucket ownershipControls",
         lambda on: on.permissions.delete_ownership,
         needs="s3:PutBucketOwnershipControls",
     ),
-    _row("GetBucketCors", "GET bucket cors", lambda on: on.configuration.cors, needs="s3:GetBucketCORS"),
-    _row(
-        "PutBucketCors", "PUT bucket cors", lambda on: on.configuration.put_cors, _CORS_RULE, needs="s3:PutBucketCORS"
-    ),
-    _row("DeleteBucketCors", "DELETE bucket cors", lambda on: on.configuration.delete_cors, needs="s3:PutBucketCORS"),
-    _row(
+    row("GetBucketCors", "GET bucket cors", lambda on: on.configuration.cors, needs="s3:GetBucketCORS"),
+    row("PutBucketCors", "PUT bucket cors", lambda on: on.configuration.put_cors, _CORS_RULE, needs="s3:PutBucketCORS"),
+    row("DeleteBucketCors", "DELETE bucket cors", lambda on: on.configuration.delete_cors, needs="s3:PutBucketCORS"),
+    row(
         "GetBucketEncryption",
         "GET bucket encryption",
         lambda on: on.properties.encryption,
         needs="s3:GetEncryptionConfiguration",
     ),
-    _row(
+    row(
         "PutBucketEncryption",
         "PUT bucket encryption",
         lambda on: on.properties.put_encryption,
@@ -314,33 +227,33 @@ ROWS: Final = (
         "Rule/BucketKeyEnabled Rule/BlockedEncryptionTypes/EncryptionType",
         needs="s3:PutEncryptionConfiguration",
     ),
-    _row(
+    row(
         "DeleteBucketEncryption",
         "DELETE bucket encryption",
         lambda on: on.properties.delete_encryption,
         needs="s3:PutEncryptionConfiguration",
     ),
-    _row("GetBucketWebsite", "GET bucket website", lambda on: on.properties.website),
-    _row("PutBucketWebsite", "PUT bucket website", lambda on: on.properties.put_website, _WEBSITE),
-    _row("DeleteBucketWebsite", "DELETE bucket website", lambda on: on.properties.delete_website),
-    _row("GetBucketRequestPayment", "GET bucket requestPayment", lambda on: on.properties.payer),
-    _row("PutBucketRequestPayment", "PUT bucket requestPayment", lambda on: on.properties.put_payer, "Payer"),
-    _row(
+    row("GetBucketWebsite", "GET bucket website", lambda on: on.properties.website),
+    row("PutBucketWebsite", "PUT bucket website", lambda on: on.properties.put_website, _WEBSITE),
+    row("DeleteBucketWebsite", "DELETE bucket website", lambda on: on.properties.delete_website),
+    row("GetBucketRequestPayment", "GET bucket requestPayment", lambda on: on.properties.payer),
+    row("PutBucketRequestPayment", "PUT bucket requestPayment", lambda on: on.properties.put_payer, "Payer"),
+    row(
         "GetBucketAccelerateConfiguration",
         "GET bucket accelerate",
         lambda on: on.properties.acceleration,
         needs="s3:GetAccelerateConfiguration",
     ),
-    _row(
+    row(
         "PutBucketAccelerateConfiguration",
         "PUT bucket accelerate",
         lambda on: on.properties.put_acceleration,
         "Status",
         needs="s3:PutAccelerateConfiguration",
     ),
-    _row("GetBucketTagging", "GET bucket tagging", lambda on: on.configuration.tagging),
-    _row("PutBucketTagging", "PUT bucket tagging", lambda on: on.configuration.put_tagging, _TAGS),
-    _row(
+    row("GetBucketTagging", "GET bucket tagging", lambda on: on.configuration.tagging),
+    row("PutBucketTagging", "PUT bucket tagging", lambda on: on.configuration.put_tagging, _TAGS),
+    row(
         "DeleteBucketTagging",
         "DELETE bucket tagging",
         lambda on: on.configuration.delete_tagging,
@@ -351,10 +264,10 @@ ROWS: Final = (
     *_none_of("IntelligentTiering", "intelligent-tiering", "ListBucketIntelligentTieringConfigurationsOutput"),
     *_none_of("Inventory", "inventory", "ListInventoryConfigurationsResult"),
     *_none_of("Metrics", "metrics", "ListMetricsConfigurationsResult"),
-    _row("GetBucketAbac", "GET bucket abac", _nothing_set("AbacStatus", "<Status>Disabled</Status>")),
+    row("GetBucketAbac", "GET bucket abac", _nothing_set("AbacStatus", "<Status>Disabled</Status>")),
     # -- objects
-    _row("GetObject", "GET object", lambda on: on.objects.get, _READ, refuses=(ENCRYPTION_OF_READS,)),
-    _row(
+    row("GetObject", "GET object", lambda on: on.objects.get, _READ, refuses=(ENCRYPTION_OF_READS,)),
+    row(
         "HeadObject",
         "HEAD object",
         lambda on: on.objects.get,
@@ -362,14 +275,14 @@ ROWS: Final = (
         refuses=(ENCRYPTION_OF_READS,),
         needs="s3:GetObject",
     ),
-    _row(
+    row(
         "PutObject",
         "PUT object",
         lambda on: on.objects.put,
         f"body content-length if-match if-none-match {_STORED}",
         refuses=(APPENDING, EVENT_HOLDS, OTHER_CHECKSUMS),
     ),
-    _row(
+    row(
         "CopyObject",
         "PUT object",
         lambda on: on.objects.copy,
@@ -380,7 +293,7 @@ ROWS: Final = (
         given="x-amz-copy-source",
         needs="s3:PutObject",
     ),
-    _row(
+    row(
         "PostObject",
         "POST bucket",
         lambda on: on.posts.post,
@@ -388,22 +301,22 @@ ROWS: Final = (
         refuses=(EVENT_HOLDS,),
         needs="s3:PutObject",
     ),
-    _row(
+    row(
         "DeleteObject",
         "DELETE object",
         lambda on: on.deletes.one,
-        f"?versionId if-match x-amz-if-match-last-modified-time x-amz-if-match-size {_BYPASS}",
+        f"?versionId if-match x-amz-if-match-last-modified-time x-amz-if-match-size {BYPASS}",
         (MFA,),
     ),
-    _row("DeleteObjects", "POST bucket delete", lambda on: on.deletes.many, _DELETED, (MFA,), needs=OF_EACH),
-    _row(
+    row("DeleteObjects", "POST bucket delete", lambda on: on.deletes.many, _DELETED, (MFA,), needs=OF_EACH),
+    row(
         "GetObjectAttributes",
         "GET object attributes",
         lambda on: on.attributes.get,
         f"?versionId x-amz-object-attributes x-amz-max-parts x-amz-part-number-marker {_KEY}",
     ),
-    _row("GetObjectAcl", "GET object acl", lambda on: on.amendments.acl, "?versionId"),
-    _row(
+    row("GetObjectAcl", "GET object acl", lambda on: on.amendments.acl, "?versionId"),
+    row(
         "PutObjectAcl",
         "PUT object acl",
         lambda on: on.amendments.put_acl,
@@ -411,7 +324,7 @@ ROWS: Final = (
         (DISPLAYED,),
         (GRANTS_BY_MAIL,),
     ),
-    _row(
+    row(
         "SelectObjectContent",
         "POST object select",
         lambda on: on.queries.select,
@@ -420,118 +333,12 @@ ROWS: Final = (
         "CSV/AllowQuotedRecordDelimiter",
         needs="s3:GetObject",
     ),
-    _row("GetObjectTagging", "GET object tagging", lambda on: on.amendments.tags, "?versionId"),
-    _row("PutObjectTagging", "PUT object tagging", lambda on: on.amendments.put_tags, f"?versionId {_TAGS}"),
-    _row("DeleteObjectTagging", "DELETE object tagging", lambda on: on.amendments.delete_tags, "?versionId"),
-    # -- object lock
-    _row(
-        "GetObjectLockConfiguration",
-        "GET bucket object-lock",
-        lambda on: on.rules.object_lock,
-        needs="s3:GetBucketObjectLockConfiguration",
-    ),
-    _row(
-        "PutObjectLockConfiguration",
-        "PUT bucket object-lock",
-        lambda on: on.rules.put_object_lock,
-        "ObjectLockEnabled Rule/DefaultRetention/Mode Rule/DefaultRetention/Days Rule/DefaultRetention/Years",
-        (LOCK_TOKEN,),
-        (DEFAULT_EVENT_HOLD,),
-        needs="s3:PutBucketObjectLockConfiguration",
-    ),
-    _row("GetObjectRetention", "GET object retention", lambda on: on.locks.retention, "?versionId"),
-    _row(
-        "PutObjectRetention",
-        "PUT object retention",
-        lambda on: on.locks.put,
-        f"?versionId Mode RetainUntilDate {_BYPASS}",
-        refuses=(EVENT_RETENTION,),
-    ),
-    _row("GetObjectLegalHold", "GET object legal-hold", lambda on: on.locks.legal_hold, "?versionId"),
-    _row("PutObjectLegalHold", "PUT object legal-hold", lambda on: on.locks.put, "?versionId Status"),
-    # -- lifecycle, notifications, access logs, replication
-    _row(
-        "GetBucketLifecycleConfiguration",
-        "GET bucket lifecycle",
-        lambda on: on.rules.lifecycle,
-        needs="s3:GetLifecycleConfiguration",
-    ),
-    _row(
-        "PutBucketLifecycleConfiguration",
-        "PUT bucket lifecycle",
-        lambda on: on.rules.put_lifecycle,
-        " ".join(paths_in(LifecycleConfiguration)),
-        refuses=(wishes.OLDER_TRANSITIONS, wishes.SMALL_TRANSITIONS),
-        needs="s3:PutLifecycleConfiguration",
-    ),
-    _row(
-        "DeleteBucketLifecycle",
-        "DELETE bucket lifecycle",
-        lambda on: on.rules.delete_lifecycle,
-        needs="s3:PutLifecycleConfiguration",
-    ),
-    _row(
-        "RestoreObject",
-        "POST object restore",
-        lambda on: on.restores.restore,
-        "?versionId Days",
-        (wishes.RESTORE_TIERS,),
-        (wishes.RESTORE_QUERIES,),
-    ),
-    _row(
-        "GetBucketNotificationConfiguration",
-        "GET bucket notification",
-        lambda on: on.rules.notification,
-        needs="s3:GetBucketNotification",
-    ),
-    _row(
-        "PutBucketNotificationConfiguration",
-        "PUT bucket notification",
-        lambda on: on.rules.put_notification,
-        " ".join(
-            f"{kind}Configuration/{name}"
-            for kind in ("Topic", "Queue", "CloudFunction")
-            for name in (kind, "Id", "Event", "Filter/S3Key/FilterRule/Name", "Filter/S3Key/FilterRule/Value")
-        ),
-        (wishes.TEST_EVENTS,),
-        (wishes.EVENT_BRIDGE,),
-        needs="s3:PutBucketNotification",
-    ),
-    _row("GetBucketLogging", "GET bucket logging", lambda on: on.rules.logging),
-    _row(
-        "PutBucketLogging",
-        "PUT bucket logging",
-        lambda on: on.rules.put_logging,
-        " ".join(paths_in(BucketLoggingStatus)),
-        refuses=(wishes.LOG_GRANTS,),
-    ),
-    _row(
-        "GetBucketReplication",
-        "GET bucket replication",
-        lambda on: on.rules.replication,
-        needs="s3:GetReplicationConfiguration",
-    ),
-    _row(
-        "PutBucketReplication",
-        "PUT bucket replication",
-        lambda on: on.rules.put_replication,
-        " ".join(
-            path
-            for path in paths_in(ReplicationConfiguration)
-            if "ObjectSize" not in path and path not in wishes.MORE_REPLICAS.names
-        ),
-        (LOCK_TOKEN,),
-        (wishes.REPLICA_OPTIONS, wishes.MORE_REPLICAS),
-        needs="s3:PutReplicationConfiguration",
-    ),
-    _row(
-        "DeleteBucketReplication",
-        "DELETE bucket replication",
-        lambda on: on.rules.delete_replication,
-        needs="s3:PutReplicationConfiguration",
-    ),
+    row("GetObjectTagging", "GET object tagging", lambda on: on.amendments.tags, "?versionId"),
+    row("PutObjectTagging", "PUT object tagging", lambda on: on.amendments.put_tags, f"?versionId {_TAGS}"),
+    row("DeleteObjectTagging", "DELETE object tagging", lambda on: on.amendments.delete_tags, "?versionId"),
+    *RULE_ROWS,
     # -- uploads in parts
-    _row(
+    row(
         "CreateMultipartUpload",
         "POST object uploads",
         lambda on: on.multipart.create,
@@ -539,7 +346,7 @@ ROWS: Final = (
         refuses=(EVENT_HOLDS,),
         needs="s3:PutObject",
     ),
-    _row(
+    row(
         "UploadPart",
         "PUT object uploadId",
         lambda on: on.multipart.upload_part,
@@ -547,7 +354,7 @@ ROWS: Final = (
         refuses=(OTHER_CHECKSUMS,),
         needs="s3:PutObject",
     ),
-    _row(
+    row(
         "UploadPartCopy",
         "PUT object uploadId",
         lambda on: on.multipart.copy_part,
@@ -555,7 +362,7 @@ ROWS: Final = (
         given="x-amz-copy-source",
         needs="s3:PutObject",
     ),
-    _row(
+    row(
         "CompleteMultipartUpload",
         "POST object uploadId",
         lambda on: on.multipart.complete,
@@ -563,14 +370,14 @@ ROWS: Final = (
         refuses=(OTHER_CHECKSUMS, OTHER_PART_CHECKSUMS),
         needs="s3:PutObject",
     ),
-    _row(
+    row(
         "ListParts",
         "GET object uploadId",
         lambda on: on.multipart.list_parts,
         f"?max-parts ?part-number-marker ?uploadId {_KEY}",
         needs="s3:ListMultipartUploadParts",
     ),
-    _row(
+    row(
         "AbortMultipartUpload",
         "DELETE object uploadId",
         lambda on: on.multipart.abort,

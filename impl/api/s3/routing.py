@@ -6,7 +6,8 @@ from typing import Final
 from impl.api.http.exchange import Request
 from impl.api.s3.access import Place
 from impl.api.s3.call import bare_names
-from impl.api.s3.operations import ROWS, Row
+from impl.api.s3.operations import ROWS
+from impl.api.s3.rows import Row
 from impl.api.s3.wire.errors import MethodNotAllowed, NotImplementedByS3
 from impl.api.s3.wire.names import Target
 

@@ -118,6 +118,7 @@ class AccessLogs:
         bucket = await self._buckets.require(stream.to.target_bucket)
         if bucket.owner != stream.owner:
             raise AccessDenied(f"the bucket {bucket.name} has another owner now")
+        await self._buckets.quotas.reserve(bucket, path, len(body))
         stored, sealed = await self._encryption.store_in(bucket, path, WholeBody(body), 0)
         written = await self._buckets.writers.into(bucket, Origin("access_log", account=stream.owner)).write(
             path,

@@ -32,7 +32,8 @@ AT_ONCE: Final = 8
 CHANGES_MAX: Final = 200
 """The most changes of one key in a pass, so that a busy key does not hold up the others."""
 RESTS_PER_SCAN: Final = 10
-"""A node rests at least this many times as long as it took to list the outboxes."""
+"""A node rests this many times as long as it took to list the outboxes, up to REST_S_MAX."""
+REST_S_MAX: Final = 30.0
 UNKNOWN: Final = "unknown targets"
 
 log = structlog.get_logger(__name__)
@@ -86,7 +87,8 @@ class Dispatcher:
         yield metrics.REPLICATED_BYTES.by(self._replicator.sent_bytes)
 
     async def _rest(self) -> None:
-        await self._clock.sleep(max(self._writers.settings.deliver_every_s, RESTS_PER_SCAN * self._scan_s))
+        earned_s = min(RESTS_PER_SCAN * self._scan_s, REST_S_MAX)
+        await self._clock.sleep(max(self._writers.settings.deliver_every_s, earned_s))
 
     async def _scan(self) -> None:
         """Measure the cluster's backlog, and hand this node's share to the lanes."""

@@ -4,7 +4,8 @@ import pytest
 
 from impl.access.actions import ON_BUCKETS, ON_OBJECTS, action_on
 from impl.api.s3.access import OF_ANY_KEY, OF_EACH
-from impl.api.s3.operations import ROWS, Row
+from impl.api.s3.operations import ROWS
+from impl.api.s3.rows import Row
 
 
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row.name)

@@ -11,8 +11,9 @@ import pytest
 from impl.access.auth.version_2 import SIGNED_ARGUMENTS
 from impl.api.http.exchange import Request
 from impl.api.s3.call import query_arguments
-from impl.api.s3.operations import ROWS, Row
+from impl.api.s3.operations import ROWS
 from impl.api.s3.routing import SUB_RESOURCES, operation_of
+from impl.api.s3.rows import Row
 from impl.api.s3.tests.botocore_rig import MODEL, serialised
 from impl.api.s3.tests.face import BUCKET, Face, run
 from impl.api.s3.wire.errors import S3Error

@@ -12,6 +12,7 @@ from impl.protocol.retention import Hold, Lock, Mode, with_lock
 MODE: Final = "x-amz-object-lock-mode"
 UNTIL: Final = "x-amz-object-lock-retain-until-date"
 HOLD: Final = "x-amz-object-lock-legal-hold"
+BYPASS: Final = "x-amz-bypass-governance-retention"
 
 
 def are_in(headers: Mapping[str, str]) -> bool:

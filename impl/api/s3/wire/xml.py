@@ -48,7 +48,7 @@ _Encode = Callable[[str], str]
 
 
 def list_buckets(listed: ListedBuckets) -> bytes:
-    return _document(
+    return document_of(
         "ListAllMyBucketsResult",
         _owner(listed.owner),
         f"<Buckets>{''.join(map(_bucket, listed.buckets))}</Buckets>",
@@ -60,7 +60,7 @@ def list_buckets(listed: ListedBuckets) -> bytes:
 def list_objects(listed: ListedObjects) -> bytes:
     """As in S3, NextMarker is present only with a delimiter; otherwise clients use the last key."""
     name = _name_encoding(listed.url_encoded)
-    return _document(
+    return document_of(
         "ListBucketResult",
         _text("Name", listed.bucket),
         _text("Prefix", name(listed.prefix)),
@@ -76,7 +76,7 @@ def list_objects(listed: ListedObjects) -> bytes:
 
 def list_objects_v2(listed: ListedObjectsV2) -> bytes:
     name = _name_encoding(listed.url_encoded)
-    return _document(
+    return document_of(
         "ListBucketResult",
         _text("Name", listed.bucket),
         _text("Prefix", name(listed.prefix)),
@@ -94,7 +94,7 @@ def list_objects_v2(listed: ListedObjectsV2) -> bytes:
 
 def list_versions(listed: ListedVersions) -> bytes:
     name = _name_encoding(listed.url_encoded)
-    return _document(
+    return document_of(
         "ListVersionsResult",
         _text("Name", listed.bucket),
         _text("Prefix", name(listed.prefix)),
@@ -111,7 +111,7 @@ def list_versions(listed: ListedVersions) -> bytes:
 
 
 def new_upload(upload: NewUpload) -> bytes:
-    return _document(
+    return document_of(
         "InitiateMultipartUploadResult",
         _text("Bucket", upload.bucket),
         _text("Key", upload.key),
@@ -120,7 +120,7 @@ def new_upload(upload: NewUpload) -> bytes:
 
 
 def completed_upload(completed: CompletedUpload) -> bytes:
-    return _document(
+    return document_of(
         "CompleteMultipartUploadResult",
         _text("Location", completed.location),
         _text("Bucket", completed.bucket),
@@ -132,7 +132,7 @@ def completed_upload(completed: CompletedUpload) -> bytes:
 
 
 def posted_object(posted: PostedObject) -> bytes:
-    return _document(
+    return document_of(
         "PostResponse",
         _text("Location", posted.location),
         _text("Bucket", posted.bucket),
@@ -144,7 +144,7 @@ def posted_object(posted: PostedObject) -> bytes:
 
 def list_parts(listed: ListedParts) -> bytes:
     following = listed.next_part_number_marker
-    return _document(
+    return document_of(
         "ListPartsResult",
         _text("Bucket", listed.bucket),
         _text("Key", listed.key),
@@ -166,7 +166,7 @@ def object_attributes(attributes: ObjectAttributes) -> bytes:
     checksum = attributes.checksum
     if checksum is not None:
         checksum = replace(checksum, value=checksum.value.partition("-")[0])
-    return _document(
+    return document_of(
         "GetObjectAttributesResponse",
         _text("ETag", attributes.etag),
         f"<Checksum>{_checksum(checksum)}{_text('ChecksumType', checksum.type)}</Checksum>" if checksum else "",
@@ -192,7 +192,7 @@ def _attribute_parts(parts: AttributeParts) -> str:
 
 def list_uploads(listed: ListedUploads) -> bytes:
     name = _name_encoding(listed.url_encoded)
-    return _document(
+    return document_of(
         "ListMultipartUploadsResult",
         _text("Bucket", listed.bucket),
         _text("KeyMarker", name(listed.key_marker)),
@@ -217,7 +217,7 @@ def copied_part(copied: Copied) -> bytes:
 
 
 def _copied(root: str, copied: Copied, with_type: bool) -> bytes:
-    return _document(
+    return document_of(
         root,
         _time("LastModified", copied.modified_at_ms),
         _etag(copied.etag),
@@ -227,43 +227,44 @@ def _copied(root: str, copied: Copied, with_type: bool) -> bytes:
 
 
 def delete_result(result: DeleteResult) -> bytes:
-    return _document("DeleteResult", *map(_deleted, result.deleted), *map(_not_deleted, result.errors))
+    return document_of("DeleteResult", *map(_deleted, result.deleted), *map(_not_deleted, result.errors))
 
 
 def location_constraint(region: str) -> bytes:
     """The location of a bucket; empty for us-east-1."""
-    return _document("LocationConstraint", "" if region == "us-east-1" else xml_text(region))
+    return document_of("LocationConstraint", "" if region == "us-east-1" else xml_text(region))
 
 
 def versioning_configuration(status: VersioningStatus | None) -> bytes:
     """The versioning of a bucket; `status` is None if it was never set."""
-    return _document("VersioningConfiguration", _text("Status", status))
+    return document_of("VersioningConfiguration", _text("Status", status))
 
 
 def tagging(tags: Iterable[Tag]) -> bytes:
     inner = "".join(f"<Tag>{_text('Key', tag.key)}{_text('Value', tag.value)}</Tag>" for tag in tags)
-    return _document("Tagging", f"<TagSet>{inner}</TagSet>")
+    return document_of("Tagging", f"<TagSet>{inner}</TagSet>")
 
 
 def nothing_set(root: str, content: str) -> bytes:
     """The document for a configuration that is not set, with its default content."""
-    return _document(root, content)
+    return document_of(root, content)
 
 
 def policy_status(is_public: bool) -> bytes:
-    return _document("PolicyStatus", _flag("IsPublic", is_public))
+    return document_of("PolicyStatus", _flag("IsPublic", is_public))
 
 
 def cors_configuration(rules: Iterable[CorsRule]) -> bytes:
-    return _document("CORSConfiguration", *map(_cors_rule, rules))
+    return document_of("CORSConfiguration", *map(_cors_rule, rules))
 
 
 def access_control_policy(owner: Owner, acl: Acl) -> bytes:
     grants = "".join(_grant(grant, owner) for grant in acl.grants)
-    return _document("AccessControlPolicy", _owner(owner), f"<AccessControlList>{grants}</AccessControlList>")
+    return document_of("AccessControlPolicy", _owner(owner), f"<AccessControlList>{grants}</AccessControlList>")
 
 
-def _document(root: str, *inner: str, namespace: str | None = NAMESPACE) -> bytes:
+def document_of(root: str, *inner: str, namespace: str | None = NAMESPACE) -> bytes:
+    """A document whose root has this content, which is escaped already."""
     declared = f' xmlns="{namespace}"' if namespace else ""
     return f'<?xml version="1.0" encoding="UTF-8"?>\n<{root}{declared}>{"".join(inner)}</{root}>'.encode()
 

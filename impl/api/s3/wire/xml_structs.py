@@ -15,8 +15,8 @@ from msgspec import inspect
 
 from impl.api.s3.wire.errors import NotImplementedByS3
 from impl.api.s3.wire.text import iso_time, xml_text
-from impl.api.s3.wire.xml import _document
-from impl.api.s3.wire.xml_requests import _children, _malformed, _parse, _rooted, _text
+from impl.api.s3.wire.xml import document_of
+from impl.api.s3.wire.xml_tree import children_of, malformed, parse, rooted, text_of
 
 BYTES_MAX: Final = 256 * 1024
 ELEMENTS_MAX: Final = 10_000
@@ -31,19 +31,19 @@ def read(body: bytes, kind: type[T], refused: Mapping[str, str] | None = None) -
 
     Raises NotImplementedByS3 for an element whose path, such as `Rule/Name`, is in `refused` with the reason.
     """
-    root = _rooted(_parse(body, BYTES_MAX, ELEMENTS_MAX), kind.__name__)
+    root = rooted(parse(body, BYTES_MAX, ELEMENTS_MAX), kind.__name__)
     for path, why in (refused or {}).items():
         if root.find("/".join(f"{{*}}{name}" for name in path.split("/"))) is not None:
             raise NotImplementedByS3(f"{path} is not offered here: {why}.")
     try:
         return msgspec.convert(_value(root, _schema(kind)), kind, strict=False)
     except msgspec.ValidationError as error:
-        raise _malformed(str(error)[:300]) from None
+        raise malformed(str(error)[:300]) from None
 
 
 def write(document: msgspec.Struct) -> bytes:
     """The struct as a document."""
-    return _document(type(document).__name__, *_elements(document))
+    return document_of(type(document).__name__, *_elements(document))
 
 
 def paths_in(kind: type[msgspec.Struct]) -> list[str]:
@@ -82,19 +82,19 @@ def _value(element: Element, schema: inspect.Type) -> object:
         case inspect.StructType():
             return dict(_fields(element, schema))
         case inspect.StrType():
-            return _text(element)
+            return text_of(element)
         case inspect.DateTimeType():
-            if (moment := moment_of(_text(element).strip())) is None:
-                raise _malformed(f"{_text(element)[:80]!r} is not a time such as 2030-01-31T00:00:00Z")
+            if (moment := moment_of(text_of(element).strip())) is None:
+                raise malformed(f"{text_of(element)[:80]!r} is not a time such as 2030-01-31T00:00:00Z")
             return moment
-    if (text := _text(element).strip()).lower() == "null":  # msgspec would take it for an absent element
-        raise _malformed("null is not a value")
+    if (text := text_of(element).strip()).lower() == "null":  # msgspec would take it for an absent element
+        raise malformed("null is not a value")
     return text
 
 
 def _fields(element: Element, schema: inspect.StructType) -> Iterator[tuple[str, object]]:
     repeats = {field.encode_name: isinstance(field.type, inspect.VarTupleType) for field in schema.fields}
-    children = _children(element, repeats)
+    children = children_of(element, repeats)
     for field in schema.fields:
         if values := [_value(child, field.type) for child in children[field.encode_name]]:
             yield field.encode_name, values if repeats[field.encode_name] else values[0]
