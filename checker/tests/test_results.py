@@ -79,6 +79,7 @@ def test_a_kept_log_has_as_many_states_as_its_model_promises(path: Path) -> None
         "tiering",
         "bucket",
         "volume",
+        "access",
         "keyrotation",
         "retention",
         "outbox",
