@@ -43,6 +43,7 @@ from tracegen.systems.amberio.workload.final import read_everything
 from tracegen.systems.amberio.workload.first import write_first
 from tracegen.systems.amberio.workload.mix import Script
 from tracegen.systems.amberio.workload.pace import Appointments, Arrivals, Pace, think
+from tracegen.systems.amberio.workload.revocations import Revocations
 from tracegen.systems.amberio.workload.settings_race import SettingsRace
 from tracegen.unnoticed import noticed
 from tracegen.writing import to_toml
@@ -141,6 +142,7 @@ class _Run:
         self._shared = Shared(
             seed, scenario.key_prefix, scenario.keys, scenario.workload, cluster, recorder, api_of(scenario)
         )
+        self._revocations = Revocations(self._shared)
         self._problems: list[str] = []
         self._seconds: dict[str, float] = {}
         self._striking: dict[str, str] = {}
@@ -190,6 +192,8 @@ class _Run:
             if self._scenario.archive.holds:
                 self._problems += await await_import(self._shared)
             self._problems += await read_everything(self._shared)
+            if self._scenario.cluster.apis == "iam":
+                self._problems += await self._revocations.judge()
             if must_live:
                 self._problems += await write_everywhere(self._shared, self._scenario)
             if self._cluster.archive is not None:
@@ -292,6 +296,8 @@ class _Run:
             async with asyncio.timeout(duration_s + LOAD_GRACE_S), asyncio.TaskGroup() as tasks:
                 if self._scenario.workload.settings_every_s:
                     tasks.create_task(self._change_settings())
+                if self._scenario.cluster.apis == "iam":
+                    tasks.create_task(self._revocations.run(duration_s))
                 if self._scenario.operations:
                     self._follow_the_list(tasks)
                 else:

@@ -85,6 +85,7 @@ class ClusterShape:
     - `drill`: "failure_detector" ends a simulated run of three or more nodes with `backend/sim/detector_drill.py`.
       The other DRILLS test the rules of buckets beside a load of S3 clients (`systems/amberio/drills`).
     - `apis`: with "mixed", the nodes also serve gRPC, and S3 clients use all three APIs. Not in the simulator.
+      With "iam", keys are granted and revoked beside the load (`workload/revocations.py`). Not in containers.
     """
 
     nodes: int = 3
@@ -364,8 +365,8 @@ def _cluster(reader: TableReader) -> ClusterShape:
         slots=reader.integer("slots", 0, 0, SLOTS_MAX),
         limits=reader.choice("limits", "usual", ("usual", "small")),
         racks=reader.integer("racks", 0, 0, NODES_MAX),
-        apis=reader.choice("apis", "one", ("one", "mixed")),
         drill=reader.choice("drill", "none", ("none", *DRILLS) if nodes >= 3 else ("none",)),
+        apis=reader.choice("apis", "one", ("one", "mixed", "iam")),
     )
     reader.finish()
     return shape

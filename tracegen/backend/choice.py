@@ -45,6 +45,8 @@ def _lacking(backend: str, scenario: Scenario) -> list[str]:
     faults = sorted({fault.nemesis for fault in scenario.faults} & CANNOT[backend])
     if scenario.cluster.apis == "mixed" and backend == "sim":
         faults.append("gRPC")
+    if scenario.cluster.apis == "iam" and backend == "docker":
+        faults.append("access keys")
     simulated = {"small limits": scenario.cluster.limits == "small", "a drill": scenario.cluster.drill != "none"}
     return [*faults, *(what for what, is_used in simulated.items() if is_used and backend != "sim")]
 

@@ -130,7 +130,7 @@ class Verifier:
         elif is_presigned(pairs):
             claim, pairs = msgspec.structs.replace(query_claim(pairs, headers), payload=digest), _signed_pairs(pairs)
         else:
-            return ANONYMOUS
+            return await self._simple(headers) if SIMPLE_KEY in headers else ANONYMOUS
         if claim.scope.service not in QUERY_SERVICES:
             raise SignatureDoesNotMatch(f"Credential should be scoped to correct service: one of {QUERY_SERVICES}")
         _check_time(claim, now_s)

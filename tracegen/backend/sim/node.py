@@ -12,10 +12,14 @@ from typing import Any, Final, Literal, TypeVar
 
 import structlog
 
+from impl.access.auth import Verifier
+from impl.access.credentials import KeyRing
+from impl.access.iam.directory import Directory
 from impl.api.archive import ArchiveApi
 from impl.api.encryption.service import Encryption
 from impl.api.http.exchange import Answer, Operation, Request, answer_to
 from impl.api.http.routes import HotRoutes, Route
+from impl.api.iam.api import IamApi
 from impl.api.native import NativeApi
 from impl.api.s3.api import S3Api
 from impl.api.s3.jobs.courier import Courier
@@ -39,6 +43,7 @@ from tracegen.backend.sim.disks import SimDisks
 from tracegen.backend.sim.inside import Inside, part_in
 from tracegen.backend.sim.loop import OWNER, Owner, SimLoop
 from tracegen.backend.sim.network import SimNetwork
+from tracegen.backend.sim.settings import KEYS
 from tracegen.backend.sim.space import SimSpace
 from tracegen.backend.sim.transfer import AT_ONCE, Transfer
 from tracegen.backend.sim.vfs import SimDisk
@@ -218,7 +223,16 @@ class SimNode:
         keys = ClusterKeys(running.node, configured(self._settings.encryption, self._settings.auth.cluster_secret))
         encryption = Encryption(running.node, keys, self._random)
         now.api = NativeApi(running.node, encryption)
-        s3 = S3Api(running.node, self._settings.s3, None, self.clock, encryption=encryption)
+        directory = Directory(running.node, KeyRing(KEYS), keys, self.clock, self._random)
+        verifier = Verifier(directory.ring, None, simple_keys=True, directory=directory)
+        s3 = S3Api(
+            running.node,
+            self._settings.s3,
+            verifier,
+            self.clock,
+            iam=IamApi(running.node, verifier).handle,
+            encryption=encryption,
+        )
         of_archive = ArchiveApi(running.node, running.tiering).routes() if running.tiering is not None else ()
         now.all_routes = (*now.api.routes(), *of_archive, *s3.routes())
         now.routes = HotRoutes(now.all_routes)

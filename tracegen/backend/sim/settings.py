@@ -8,6 +8,7 @@ from typing import Final
 
 import msgspec
 
+from impl.access.credentials import Credential, Credentials, Identity
 from impl.access.settings import NativeSettings
 from impl.archive.retries import Limits as ArchiveLimits
 from impl.archive.settings import ArchiveSettings, ScanSettings, read_archive
@@ -35,9 +36,11 @@ from tracegen.backend.sim import rules
 from tracegen.backend.sim.small_limits import PIECE_BYTES, SMALL_SHARE
 from tracegen.errors import HarnessError
 from tracegen.scenario import ClusterShape
+from tracegen.systems.amberio.node_config import KEY
 
 SLOTS: Final = 64
 SECRET: Final = "simulated-secret"
+KEYS: Final = Credentials([Credential(Identity(KEY["access_key_id"], KEY["access_key_id"]), KEY["secret"])])
 SCRUB_BYTES_PER_S: Final = 16 * 1024**2
 SCRUB_ROW_BYTES_PER_S: Final = 64 * 1024
 """Fast enough for several passes in a run, and slow enough that these cost little."""

@@ -12,6 +12,8 @@ from tracegen.scenario import ClusterShape
 
 DRAIN_S: Final = 4.0  # how long a node may take to finish its requests when it is asked to stop
 REQUEST_S: Final = 3.0
+KEYS_FILE: Final = "keys.yaml"
+KEY: Final = {"access_key_id": "harness", "secret": "no-secret-as-these-nodes-are-open"}
 NO_SECTIONS: Final[Mapping[str, object]] = {}
 
 
@@ -77,7 +79,8 @@ def node_config(
         "limits": {"lame_duck_s": 0, "drain_s": DRAIN_S, "request_s": REQUEST_S},
         "trace": {"enabled": True, "directory": own.traces},
         "logging": {"format": "json", "level": "info"},
-        "s3": {"anonymous": True, "part_bytes_min": 1},
+        "s3": {"anonymous": True, "part_bytes_min": 1}
+        | ({"credentials_file": KEYS_FILE, "simple_keys": True} if shape.apis == "iam" else {}),
         "native": {"anonymous": True},
         "monitoring": {"anonymous": ["healthz", "metrics"]},
         "healing": healing,
@@ -90,6 +93,8 @@ def node_config(
 
 def write_config(file: Path, config: dict[str, object]) -> None:
     """Write a node's configuration, readable only by its owner: it contains the cluster's secret."""
+    if isinstance(s3 := config.get("s3"), dict) and s3.get("credentials_file") == KEYS_FILE:
+        write_config(file.with_name(KEYS_FILE), {"keys": [KEY]})
     descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     with os.fdopen(descriptor, "w", encoding="utf-8") as opened:
         yaml.safe_dump(config, opened, sort_keys=False)
