@@ -9,6 +9,7 @@ BENCHMARKS = (
     "certificate",
     "server",
     "memory",
+    "iam",
     "grpc_and_spans",
     "simulator",
     "guided",

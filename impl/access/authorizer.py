@@ -179,6 +179,8 @@ class Authorizer:
     def _known(self, version_id: str | None, if_match: str | None, stored: StoredObject | None) -> Context:
         if self._context is None:
             self._context = context_of(self._principal, self.bucket.owner, self._properties)
+        if version_id is None and if_match is None and stored is None:
+            return self._context
         own = {"s3:versionid": version_id, "s3:if-match": if_match}
         tags = {} if stored is None else of_tags(EXISTING_TAG, stored.tags)
         return {**self._context, **tags, **{name: value for name, value in own.items() if value is not None}}

@@ -171,6 +171,7 @@ def address_of(text: str) -> IPv4Address | IPv6Address | None:
     return mapped or address
 
 
+@lru_cache(maxsize=1024)
 def _is_in_network(wanted: str, value: str) -> bool:
     network, address = _network(wanted), address_of(value)
     return network is not None and address is not None and address in network

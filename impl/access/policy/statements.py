@@ -66,7 +66,9 @@ class Pick:
 
     def has(self, text: str, context: Context) -> bool:
         """Whether it includes this action or resource."""
-        return (text.startswith(self._prefixes) or text in self._exact or self._search(text, context)) != self._negated
+        if text.startswith(self._prefixes) or text in self._exact:
+            return not self._negated
+        return self._search(text, context) != self._negated if self._others or self._variable else self._negated
 
     def _search(self, text: str, context: Context) -> bool:
         if self._others and any(matches(pattern, text) for pattern in self._others):

@@ -1,0 +1,88 @@
+"""IAM and STS over a node double, without sockets or signatures."""
+
+import hashlib
+from typing import Any
+
+from impl.access.arns import iam_arn
+from impl.access.auth import Verifier
+from impl.access.authorizer import decide
+from impl.access.credentials import Credential, Credentials, Identity, KeyRing
+from impl.access.iam.account import Account
+from impl.access.iam.directory import Directory
+from impl.access.policy_conditions import RequestProperties
+from impl.access.tests.policies import S3, Statement, document
+from impl.api.iam.api import SERVICES, IamApi
+from impl.api.iam.call import Call
+from impl.api.iam.wire import Parameters
+from impl.api.tests.double import NodeDouble
+from impl.doors import RealClock, RealRandom
+from impl.keys.tests.rig import keys_of
+
+OWNER = Identity("AKIAOWNER", "acme")
+PROPERTIES = RequestProperties("192.0.2.1", True, 0, {}, {})
+ISSUER = "https://issuer.example"
+
+
+def arn(resource: str) -> str:
+    return iam_arn(OWNER.name, resource)
+
+
+def may(identity: Identity, path: str, action: str = "s3:GetObject") -> bool:
+    return bool(decide(identity, action, S3 + path, PROPERTIES))
+
+
+class Clock(RealClock):
+    ahead_s = 0
+
+    def now_ms(self) -> int:
+        return super().now_ms() + self.ahead_s * 1000
+
+
+class _Repeatable(RealRandom):
+    """Equal calls draw equal ids, so that they lead to equal states."""
+
+    def __init__(self, call: object) -> None:
+        self._call = call
+
+    def token(self) -> str:
+        return hashlib.sha256(repr(self._call).encode()).hexdigest()[:32]
+
+
+class Iam:
+    """One node, whose keys file has OWNER and `others`."""
+
+    def __init__(self, *others: Identity) -> None:
+        self.node, self.clock = NodeDouble(), Clock()
+        ring = KeyRing(Credentials(Credential(one, "a-secret", f"{one.name}-token") for one in (OWNER, *others)))
+        self.directory = Directory(self.node, ring, keys_of(self.node), self.clock, RealRandom())
+        self.api = IamApi(self.node, Verifier(ring, None, directory=self.directory), (ISSUER,))
+
+    async def call(self, caller: Identity, action: str, /, **given: str) -> Any:
+        name, random = f"{SERVICES[action]}:{action}", _Repeatable((action, given))
+        return await self.api.run(Call(name, caller, PROPERTIES, Parameters(given), Account(""), random, (ISSUER,)))
+
+    async def identity(self, result: Any) -> Identity:
+        """The caller with the credentials in a result."""
+        keys = result.get("AccessKey") or result["Credentials"]
+        return (await self.directory.credential(keys["AccessKeyId"], keys.get("SessionToken", ""))).identity
+
+    async def user(self, name: str, *statements: Statement, by: Identity = OWNER) -> Identity:
+        await self.call(by, "CreateUser", UserName=name)
+        await self.call(by, "PutUserPolicy", UserName=name, PolicyName="own", PolicyDocument=document(*statements))
+        return await self.identity(await self.call(by, "CreateAccessKey", UserName=name))
+
+    async def role(self, name: str, trusted: str, *statements: Statement) -> None:
+        await self.call(OWNER, "CreateRole", RoleName=name, AssumeRolePolicyDocument=trusting(trusted))
+        await self.call(OWNER, "PutRolePolicy", RoleName=name, PolicyName="own", PolicyDocument=document(*statements))
+
+    async def assumed(self, caller: Identity, role: str, **more: str) -> Identity:
+        about = {"RoleArn": arn(f"role/{role}"), "RoleSessionName": "test"}
+        return await self.identity(await self.call(caller, "AssumeRole", **about, **more))
+
+    async def vended(self, caller: Identity, policy: str | None, duration_s: int = 900) -> Identity:
+        keys = await self.directory.vend(caller, policy, duration_s)
+        return (await self.directory.credential(keys.access_key_id, keys.token)).identity
+
+
+def trusting(principal: str) -> str:
+    return document({"Effect": "Allow", "Principal": {"AWS": principal}, "Action": "sts:*"})
