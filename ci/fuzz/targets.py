@@ -12,10 +12,17 @@ import msgspec
 from ci.fuzz import rules
 from impl.access import policy
 from impl.access.auth import Payload, PayloadKind
+from impl.access.iam.account import Account
+from impl.access.iam.records import User
 from impl.access.policy import AccessRequest
 from impl.access.policy_conditions import RequestProperties, context
+from impl.access.tests import policies
 from impl.access.tests.auth_rig import KEY, NOW_S, SECRET, Sent, at_once, joined, presign, sign_in_header, verifier
 from impl.api import conditions
+from impl.api.iam import operations as iam
+from impl.api.iam.call import Call
+from impl.api.iam.tests.rig import OWNER, PROPERTIES, trusting
+from impl.api.iam.wire import Parameters, as_json, as_xml
 from impl.api.s3.bucket import listing
 from impl.api.s3.call import bare_names, query_arguments
 from impl.api.s3.tests.test_chunked import CHAIN, encode
@@ -26,6 +33,7 @@ from impl.api.s3.wire.chunked import decoder_for
 from impl.api.s3.wire.forms import FormReader
 from impl.api.s3.wire.forms_policy import check_policy, read_policy, verify_form
 from impl.api.s3.wire.names import copy_source, target
+from impl.doors import RealRandom
 from impl.errors import AmberioError
 from impl.model import Head
 
@@ -179,6 +187,15 @@ def _policy(fuzzed: bytes) -> None:
             read.decide(request)
 
 
+def _iam_call(fuzzed: bytes) -> None:
+    parameters = Parameters.parse("", fuzzed)
+    name = parameters.text("Action")
+    account = Account(OWNER.name, {"user/ann": User(name="ann")})
+    call = Call(f"iam:{name}", OWNER, PROPERTIES, parameters, account, RealRandom())
+    result = iam.perform(iam.ROWS.get(name, iam.ROWS["GetUser"]), call) or {}
+    assert as_xml("iam", name, result) and as_json(result) and msgspec.json.encode(call.changes)
+
+
 # -- what to begin with
 
 
@@ -289,6 +306,21 @@ def _of_policies() -> tuple[bytes, ...]:
     return tuple(json.dumps(document).encode() for document in (one, {"Statement": statements[0]}))
 
 
+def _of_iam_calls() -> tuple[bytes, ...]:
+    like = {"ForAnyValue:StringLike": {"aws:TagKeys": "${aws:username, 'a'}${*}?"}}
+    text = policies.document(policies.allow("s3:*", ["*", "arn:aws:s3:::${aws:userid}/*"], Condition=like))
+    entry = "ContextEntries.member.1"
+    calls = (
+        "Action=CreateUser&UserName=bob&Path=/a/&Tags.member.1.Key=a&Tags.member.1.Value=%C3%BC",
+        "Action=ListPolicies&MaxItems=2&Marker=a&Scope=AWS",
+        f"Action=CreateRole&RoleName=r&MaxSessionDuration=3600&AssumeRolePolicyDocument={trusting('*')}",
+        f"Action=PutUserPolicy&UserName=ann&PolicyName=p&PolicyDocument={text}",
+        f"Action=SimulateCustomPolicy&PolicyInputList.member.1={text}&ActionNames.member.1=s3:GetObject"
+        f"&{entry}.ContextKeyName=aws:TagKeys&{entry}.ContextKeyValues.member.1=a*b",
+    )
+    return tuple(call.encode() for call in calls)
+
+
 TARGETS: Final = (
     Target("sigv4-headers", _signed_headers, _of_headers()),
     Target("sigv4-presigned", _presigned, (presign().query.encode(), presign(expires_s=604800).query.encode())),
@@ -298,4 +330,5 @@ TARGETS: Final = (
     Target("rules", rules.read, rules.SEEDS),
     Target("form", _form, _of_forms()),
     Target("policy", _policy, _of_policies()),
+    Target("iam", _iam_call, _of_iam_calls()),
 )

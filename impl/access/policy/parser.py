@@ -86,7 +86,7 @@ def parse(document: bytes, bucket: str) -> Policy:
     return _policy(document, "the bucket's policy", checked)
 
 
-@lru_cache(maxsize=16_384)
+@lru_cache(maxsize=2048)
 def parse_identity(document: str, label: str) -> Policy:
     """Like `parse`, for a policy of a user, group, role or session. It may name the actions of any service."""
 
@@ -136,7 +136,8 @@ def _policy(document: bytes, label: str, checked: Callable[[_Statement], Princip
             f"{SEARCHED_CHARS_MAX} are allowed"
         )
     with_variables = parsed.version == "2012-10-17"
-    return Policy(label, (_statement(one, at, checked(one), with_variables) for at, one in enumerate(statements, 1)))
+    read = [_statement(one, number, checked(one), with_variables) for number, one in enumerate(statements, 1)]
+    return Policy(label, read, len(document))
 
 
 def _document(document: bytes) -> _Document:

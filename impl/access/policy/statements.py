@@ -121,7 +121,8 @@ class Statement(msgspec.Struct, frozen=True):
 class Policy:
     """A policy. `label` names it in explanations; `keys` are the condition keys that it depends on, in lower case."""
 
-    def __init__(self, label: str, statements: Iterable[Statement]) -> None:
+    def __init__(self, label: str, statements: Iterable[Statement], size_bytes: int = 0) -> None:
+        self.size_bytes = size_bytes
         self.label = label
         self.statements = tuple(statements)
         self.keys = frozenset(key.lower() for statement in self.statements for key in statement.keys)

@@ -22,6 +22,8 @@ from impl.api.iam.wire import Result
 
 CASES_MAX: Final = 200
 POLICIES_MAX: Final = 10
+WORK_BYTES_MAX: Final = 1024 * 1024
+"""A simulation runs on the event loop, and may compare all its policies with each case and each value of a key."""
 
 
 def simulate(call: Call) -> Result:
@@ -40,6 +42,7 @@ def simulate(call: Call) -> Result:
     protection = Protection(parameters.text("ResourceOwner", own) == own, policy)
     cases = ((f"{number:04d}", case) for number, case in enumerate(product(actions, resources)))
     known = {**principal.context, **_context(call)}
+    _check_work([*principal.all_policies, *filter(None, [policy])], len(actions) * len(resources), known)
     return call.page("EvaluationResults", cases, partial(_result, principal, protection, known))
 
 
@@ -47,6 +50,12 @@ def context_keys(call: Call) -> Result:
     """GetContextKeysForPrincipalPolicy, GetContextKeysForCustomPolicy."""
     statements = (statement for policy in _principal(call).all_policies for statement in policy.statements)
     return {"ContextKeyNames": sorted({key for statement in statements for key in statement.keys})}
+
+
+def _check_work(policies: list[Policy], cases: int, known: Context) -> None:
+    values = max([1, *(len(value) for value in known.values() if isinstance(value, tuple))])
+    if (size_bytes := sum(policy.size_bytes for policy in policies)) * cases * values > WORK_BYTES_MAX:
+        raise InvalidInput(f"{cases} cases and {values} values are too many for {size_bytes} bytes of policies.")
 
 
 def _principal(call: Call) -> Principal:

@@ -61,7 +61,8 @@ class Deferred(msgspec.Struct, frozen=True):
 
     def check(self, head: Head | None) -> None:
         """Raises AccessDenied unless this head allows it. Only a client that may list can learn that there is none."""
-        seen = head if head is None or self.version_id is None else head.at(versions.read(self.version_id))
+        version = None if self.version_id is None else versions.read(self.version_id)
+        seen = head if head is None or version is None else head.at(version)
         if seen is not None and not (seen.deleted and self.version_id is None):
             self.authorizer.require(self.action, self.key, self.version_id, stored=metadata.for_access(seen.attributes))
         elif not self.authorizer.may("s3:ListBucket"):
