@@ -150,4 +150,9 @@ NothingRevokedIsAdmitted == request.step = "admitted" => ~request.late
 (* A node admits nothing at all from Bound ticks after its last contact.  *)
 (* So that is also the longest that it can hold up a revocation.          *)
 CutOffNodesStop == request.step = "admitted" => request.silent < Bound
+
+THEOREM EachVariableHasItsType == Spec => []TypeOK
+THEOREM AnAnsweredRevocationIsNeverUndone == Spec => []RevocationsLast
+THEOREM NoNodeAdmitsARevokedKeyOrItsSessions == Spec => []NothingRevokedIsAdmitted
+THEOREM ANodeThatIsCutOffStopsAdmittingWithinALease == Spec => []CutOffNodesStop
 =============================================================================
