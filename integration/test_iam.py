@@ -179,6 +179,12 @@ def test_tenants_share_nothing_and_only_operators_manage_them(nodes: IamNodes, o
     assert reads(acme, bucket) == reads(user, bucket) == "InvalidAccessKeyId"
 
 
+def test_a_bucket_can_be_given_to_a_tenant(nodes: IamNodes, other: Caller) -> None:
+    heir, bucket = nodes.tenant("heir"), other.bucket("k")
+    assert nodes.ask("n1", "PUT", f"/_/api/v1/buckets/{bucket}/owner", b'{"owner": "heir"}').json["has_keys"]
+    assert (reads(heir, bucket), reads(other, bucket)) == ("ok", DENIED)
+
+
 def test_a_user_without_the_right_to_list_all_buckets_sees_those_that_it_may_list(owner: Caller) -> None:
     shown, _ = owner.bucket(), owner.bucket()
     user = owner.user("ann", allow("s3:ListBucket", S3 + shown))

@@ -77,9 +77,8 @@ class Guard:
     ) -> None:
         self._quotas = quotas or Quotas(node, clock)
         self._buckets = buckets
-        self.keys = verifier.keys
         self._node = node
-        self._verifier = verifier
+        self.verifier = verifier
         self._clock = clock
         self._native = native
         self._monitoring = monitoring
@@ -101,12 +100,12 @@ class Guard:
             try:
                 return await admitted(request)
             except AccessDenied as error:
-                self._verifier.add_reference(error, request.request_id)
+                self.verifier.add_reference(error, request.request_id)
                 raise
 
         async def admitted(request: Request) -> Answer:
             now_s = self._clock.now_ms() / 1000
-            verified = await self._verifier.verify(request.method, request.path, request.query, request.headers, now_s)
+            verified = await self.verifier.verify(request.method, request.path, request.query, request.headers, now_s)
             request.signed_by(verified.identity)
             if verified.identity.root:
                 _check_body(request, verified.payload)
@@ -200,7 +199,7 @@ class Guard:
         if head is None or head.deleted:
             return None
         bucket = registers.of_head(name, head)
-        return msgspec.structs.replace(bucket, owner=self.keys.keys.account_of(bucket.owner))
+        return msgspec.structs.replace(bucket, owner=self.verifier.keys.keys.account_of(bucket.owner))
 
     async def _authorizer(self, request: Request, verified: Verified, right: Right) -> Authorizer | None:
         """The authorizer for this requester and bucket, or None if there is no such bucket."""
@@ -222,7 +221,7 @@ class Guard:
     def _refusal(self, verified: Verified, reason: str) -> AccessDenied:
         if verified.kind is not AuthKind.ANONYMOUS:
             return AccessDenied(f"{reason}; the request is from the account {verified.identity.name}")
-        if not self.keys.is_set:
+        if not self.verifier.keys.is_set:
             return AccessDenied(
                 "this node has no access keys yet; its operator gives it some with s3.credentials_file, or opens the "
                 "native API to everybody with native.anonymous"

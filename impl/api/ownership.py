@@ -11,8 +11,9 @@ import msgspec
 import structlog
 
 from impl.access import bucket as registers
+from impl.access.arns import account_id
+from impl.access.auth import Verifier
 from impl.access.bucket import Bucket
-from impl.access.credentials import KeyRing
 from impl.api import arguments
 from impl.api.bucket_registers import change_bucket, read_bucket
 from impl.api.http.exchange import Answer, Operation, Request, json_answer, read_body
@@ -28,7 +29,7 @@ log = structlog.get_logger(__name__)
 
 
 class OwnedBucket(msgspec.Struct, frozen=True):
-    """`owner` is an account, or "" for none. `has_keys`: some key in this node's credentials file belongs to it."""
+    """`owner` is an account, or "" for none. `has_keys`: it is in this node's keys file, or an active tenant."""
 
     bucket: str
     owner: str
@@ -47,9 +48,10 @@ class NewOwner(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class OwnershipApi:
     """The ownership operations of one node."""
 
-    def __init__(self, node: ObjectNode, keys: KeyRing, clock: Clock) -> None:
+    def __init__(self, node: ObjectNode, verifier: Verifier, clock: Clock) -> None:
         self._node = node
-        self._keys = keys
+        self._keys = verifier.keys
+        self._directory = verifier.directory
         self._clock = clock
 
     def routes(self) -> tuple[Route, ...]:
@@ -67,11 +69,11 @@ class OwnershipApi:
         listing = await self._node.list(registers.START, arguments.list_limit(query.get("limit")), after, False)
         found = [registers.of_head(path.removeprefix(registers.START), head) for path, head in listing.items]
         cursor = None if listing.next_after is None else arguments.encode_cursor(listing.next_after)
-        return json_answer(200, BucketsAnswer([self._owned(bucket) for bucket in found], cursor))
+        return json_answer(200, BucketsAnswer([await self._owned(bucket) for bucket in found], cursor))
 
     async def look(self, request: Request) -> Answer:
         """The owner of one bucket."""
-        return json_answer(200, self._owned(await read_bucket(self._node, _name(request))))
+        return json_answer(200, await self._owned(await read_bucket(self._node, _name(request))))
 
     async def give(self, request: Request) -> Answer:
         """Transfer a bucket and everything in it to another account. Its policy stays as it is."""
@@ -79,20 +81,25 @@ class OwnershipApi:
             message = msgspec.json.decode(await read_body(request, _BODY_BYTES_MAX), type=NewOwner)
         except msgspec.DecodeError as error:
             raise InvalidArgument(f'the body is not {{"owner": "the account\'s name"}}: {error}') from None
-        if not self._keys.keys.has_account(message.owner):
+        if not await self._has_keys(message.owner):
             raise InvalidArgument(
-                f"no key belongs to the account {message.owner[:128]!r}; give the name of one in s3.credentials_file"
+                f"no key belongs to the account {message.owner[:128]!r}; name a tenant, or one in s3.credentials_file"
             )
         give = partial(msgspec.structs.replace, owner=message.owner)
         bucket = await change_bucket(self._node, _name(request), give, f"{self._clock.now_ms():x}-{request.request_id}")
         log.info("bucket given", bucket=bucket.name, before=bucket.owner, owner=message.owner)
         request.details = f"owner={message.owner}"
-        return json_answer(200, self._owned(give(bucket)))
+        return json_answer(200, await self._owned(give(bucket)))
 
-    def _owned(self, bucket: Bucket) -> OwnedBucket:
-        keys = self._keys.keys
-        account = keys.account_of(bucket.owner)
-        return OwnedBucket(bucket.name, account, keys.has_account(account))
+    async def _owned(self, bucket: Bucket) -> OwnedBucket:
+        account = self._keys.keys.account_of(bucket.owner)
+        return OwnedBucket(bucket.name, account, await self._has_keys(account))
+
+    async def _has_keys(self, name: str) -> bool:
+        if self._keys.keys.has_account(name):
+            return True
+        tenant = None if self._directory is None else await self._directory.account(account_id(name))
+        return tenant is not None and tenant.name == name
 
 
 def _name(request: Request) -> str:

@@ -347,7 +347,7 @@ def all_routes(
     `integration/test_strangers.py` requests each of them without the right to.
     """
     ownership, iceberg = (
-        OwnershipApi(node.node, apis.guard.keys, RealClock()),
+        OwnershipApi(node.node, apis.guard.verifier, RealClock()),
         IcebergApi(node.node, apis.native.encryption, apis.native.writers),
     )
     for_clients = (*apis.native.routes(), *ownership.routes(), *iceberg.routes(), metrics_route(collectors))
