@@ -10,7 +10,11 @@ export function lineChart(label, values) {
   const top = Math.max(...values) || 1;
   const last = Math.max(values.length - 1, 1);
   const points = values.map((value, at) => `${at},${98 - (92 * value) / top}`).join(" ");
-  return frame(label, last, values.length > 1 && [h("polygon", { points: `0,100 ${points} ${last},100` }), h("polyline", { points })]);
+  return frame(
+    label,
+    last,
+    values.length > 1 && [h("polygon", { points: `0,100 ${points} ${last},100` }), h("polyline", { points })],
+  );
 }
 
 /** Bars from zero to `top`. Those at the positions in `marked` are red, and have the full height. */

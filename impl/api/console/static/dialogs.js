@@ -6,7 +6,11 @@ import { send } from "./requests.js";
 
 /** Opens a dialog; the kind "drawer" is at the side. */
 export function show(title, content, kind = "") {
-  const top = h("div.spread", h("h2", title), iconButton("close", "Close", () => dialog.close()));
+  const top = h(
+    "div.spread",
+    h("h2", title),
+    iconButton("close", "Close", () => dialog.close()),
+  );
   const inner = h("div.stack", top, h("p.error", { role: "alert" }), content);
   const dialog = h(`dialog.${kind}`, { "aria-label": title, onclose: () => dialog.remove() }, inner);
   document.body.appendChild(dialog).showModal();
@@ -34,8 +38,17 @@ export function ask({ title, text, fields = [], verb, isDangerous, request, run,
     "form.stack",
     text && h("p", text),
     fields,
-    h("details", { open: !fields.some((field) => field.querySelector("textarea")) }, h("summary", "As a command"), commands),
-    h("div.buttons", button("Cancel", () => dialog.close()), submit),
+    h(
+      "details",
+      { open: !fields.some((field) => field.querySelector("textarea")) },
+      h("summary", "As a command"),
+      commands,
+    ),
+    h(
+      "div.buttons",
+      button("Cancel", () => dialog.close()),
+      submit,
+    ),
   );
   form.oninput = () => fill(commands, commandsOf(requests()));
   form.onsubmit = async (event) => {
@@ -54,14 +67,26 @@ export const askToDelete = (name, text, request, done) =>
   ask({ title: `Delete ${name}`, text, verb: "Delete", isDangerous: true, request: () => request, done });
 
 export const input = (label, name, attributes = { required: true }) =>
-  h("label", label, h("input", { name, autocomplete: "off", autocapitalize: "off", spellcheck: "false", ...attributes }));
+  h(
+    "label",
+    label,
+    h("input", { name, autocomplete: "off", autocapitalize: "off", spellcheck: "false", ...attributes }),
+  );
 
 export const editor = (label, name, json) =>
   h("label", label, h("textarea", { name, rows: 16, spellcheck: "false" }, json && JSON.stringify(json, null, 2)));
 
 /** `options` are pairs of a value and its text. */
 export const choice = (label, name, options) =>
-  h("label", label, h("select", { name, required: true }, options.map(([value, text]) => h("option", { value }, text))));
+  h(
+    "label",
+    label,
+    h(
+      "select",
+      { name, required: true },
+      options.map(([value, text]) => h("option", { value }, text)),
+    ),
+  );
 
 async function sendAll(requests) {
   let answer;

@@ -10,7 +10,9 @@ export const $ = (id) => document.getElementById(id);
 /** An element: h("p.hint", {title: "…", onclick}, "text", child, [more]). What is false or null is left out. */
 export function h(selector, ...children) {
   const [tag, ...classes] = selector.split(".");
-  const element = SVG_TAGS.has(tag) ? document.createElementNS("http://www.w3.org/2000/svg", tag) : document.createElement(tag);
+  const element = SVG_TAGS.has(tag)
+    ? document.createElementNS("http://www.w3.org/2000/svg", tag)
+    : document.createElement(tag);
   element.classList.add(...classes.filter(Boolean));
   for (const [name, value] of Object.entries(children[0]?.constructor === Object ? children.shift() : {})) {
     if (typeof value === "function") element[name] = value;
@@ -53,16 +55,27 @@ export const meter = (label, value, max) =>
 
 /** Names and their values; those without one are left out. */
 export const facts = (named) =>
-  h("dl.facts", Object.entries(named).map(([name, value]) => (value ? [h("dt", name), h("dd", value)] : null)));
+  h(
+    "dl.facts",
+    Object.entries(named).map(([name, value]) => (value ? [h("dt", name), h("dd", value)] : null)),
+  );
 
 /** A list whose rows are each a label and its buttons. */
 export const rowList = (rows) =>
-  h("ul.rows", rows.map(([label, ...buttons]) => h("li.spread", h("span", label), h("span.buttons", buttons))));
+  h(
+    "ul.rows",
+    rows.map(([label, ...buttons]) => h("li.spread", h("span", label), h("span.buttons", buttons))),
+  );
 
 /** Replaces the rows of a table (parts.html). A row is an array of its cells' contents. */
 export function fillTable(table, rows, ifEmpty) {
   const columns = [...table.tHead.rows[0].cells];
-  const made = rows.map((row) => h("tr", row.map((cell, at) => h("td", { class: columns[at].className }, cell))));
+  const made = rows.map((row) =>
+    h(
+      "tr",
+      row.map((cell, at) => h("td", { class: columns[at].className }, cell)),
+    ),
+  );
   fill(table.tBodies[0], rows.length ? made : h("tr", h("td.empty", { colspan: columns.length }, ifEmpty)));
 }
 

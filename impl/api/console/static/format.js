@@ -14,7 +14,11 @@ export function size(bytes) {
 }
 
 export function duration(seconds) {
-  const [length, unit] = [[86_400, "d"], [3600, "h"], [60, "min"]].find(([each]) => seconds >= each) ?? [1, "s"];
+  const [length, unit] = [
+    [86_400, "d"],
+    [3600, "h"],
+    [60, "min"],
+  ].find(([each]) => seconds >= each) ?? [1, "s"];
   return `${Math.floor(seconds / length)} ${unit}`;
 }
 

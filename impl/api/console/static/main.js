@@ -60,12 +60,17 @@ $("sign-out").onclick = () => {
 };
 
 $("theme").onclick = () => {
-  const isDark = root.dataset.theme ? root.dataset.theme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;
+  const isDark = root.dataset.theme
+    ? root.dataset.theme === "dark"
+    : matchMedia("(prefers-color-scheme: dark)").matches;
   localStorage.theme = root.dataset.theme = isDark ? "light" : "dark";
 };
 
 $("show-commands").onclick = () => {
-  const about = h("p.hint", "What this page has asked of the cluster, newest first. The lines take your key from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.");
+  const about = h(
+    "p.hint",
+    "What this page has asked of the cluster, newest first. The lines take your key from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.",
+  );
   show("Commands", [about, [...recent.values()].reverse().map((request) => commandsOf([request]))], "drawer");
 };
 

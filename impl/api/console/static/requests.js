@@ -17,7 +17,12 @@ const AMBERIO = {
   AddUserToGroup: ({ GroupName, UserName }) => ["groups", "add", GroupName, UserName],
   RemoveUserFromGroup: ({ GroupName, UserName }) => ["groups", "remove", GroupName, UserName],
   CreateAccessKey: ({ UserName }) => ["keys", "create", UserName],
-  UpdateAccessKey: ({ AccessKeyId, UserName, Status }) => ["keys", Status === "Active" ? "enable" : "disable", AccessKeyId, UserName],
+  UpdateAccessKey: ({ AccessKeyId, UserName, Status }) => [
+    "keys",
+    Status === "Active" ? "enable" : "disable",
+    AccessKeyId,
+    UserName,
+  ],
   DeleteAccessKey: ({ AccessKeyId, UserName }) => ["keys", "delete", AccessKeyId, UserName],
   ListPolicies: () => ["policies", "list"],
   CreatePolicy: ({ PolicyName }) => ["policies", "put", PolicyName, "policy.json"],
@@ -61,7 +66,8 @@ export function iam(action, parameters = {}, service = "iam") {
   const dashed = (name) => name.replace(/(?<!^)[A-Z]/g, "-$&").toLowerCase();
   const given = Object.entries(parameters).filter(([, value]) => value != null);
   const form = given.flatMap(([name, value]) =>
-    Array.isArray(value) ? value.map((item, at) => [`${name}.member.${at + 1}`, item]) : [[name, value]]);
+    Array.isArray(value) ? value.map((item, at) => [`${name}.member.${at + 1}`, item]) : [[name, value]],
+  );
   const options = given.flatMap(([name, value]) => [`--${dashed(name)}`].concat(value === true ? [] : value));
   const version = service === "iam" ? "2010-05-08" : "2011-06-15";
   return {
@@ -123,7 +129,8 @@ export async function listIam(action, field, parameters = {}) {
 }
 
 /** The texts of an XML element's children, by name. */
-export const fieldsOf = (element) => Object.fromEntries([...element.children].map((child) => [child.localName, child.textContent]));
+export const fieldsOf = (element) =>
+  Object.fromEntries([...element.children].map((child) => [child.localName, child.textContent]));
 
 /** Does the work for all items, `width` at a time. */
 export function inParallel(items, width, work) {
@@ -146,6 +153,9 @@ export function remember(request) {
 
 function refusalOf(http) {
   const json = http.responseText.startsWith("{") ? JSON.parse(http.responseText) : {};
-  const error = http.responseText.startsWith("<?xml") && http.responseXML ? fieldsOf(http.responseXML.documentElement) : (json.error ?? json.Error ?? {});
+  const error =
+    http.responseText.startsWith("<?xml") && http.responseXML
+      ? fieldsOf(http.responseXML.documentElement)
+      : (json.error ?? json.Error ?? {});
   return new Refusal(http.status, error.code ?? error.Code, error.message ?? error.Message);
 }

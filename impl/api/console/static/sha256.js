@@ -23,7 +23,10 @@ export function sha256(message) {
   view.setBigUint64(padded.length - 8, BigInt(bytes.length * 8));
   let state = INITIAL;
   for (let at = 0; at < padded.length; at += BLOCK_BYTES) {
-    state = compress(state, Array.from({ length: 16 }, (_, word) => view.getUint32(at + 4 * word)));
+    state = compress(
+      state,
+      Array.from({ length: 16 }, (_, word) => view.getUint32(at + 4 * word)),
+    );
   }
   return state.flatMap((word) => [24, 16, 8, 0].map((bits) => (word >>> bits) & 0xff));
 }

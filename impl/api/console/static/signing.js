@@ -31,7 +31,10 @@ export const encode = (text) =>
 /** The canonical form of a query. Arguments that are undefined or null are left out. */
 export function queryText(query = {}) {
   const names = Object.keys(query).filter((name) => query[name] != null);
-  return names.sort().map((name) => `${encode(name)}=${encode(query[name])}`).join("&");
+  return names
+    .sort()
+    .map((name) => `${encode(name)}=${encode(query[name])}`)
+    .join("&");
 }
 
 export const urlOf = ({ path, query }) => `${location.origin}${path}?${queryText(query)}`.replace(/\?$/, "");
@@ -47,7 +50,10 @@ export function signedHeaders(request) {
   const signed = Object.fromEntries(Object.entries(headers).filter(([name]) => name.startsWith("x-amz-")));
   const { names, signature } = sign({ ...request, headers: signed }, time, payload);
   const credential = `${keyId}/${scopeOf(time, request.service)}`;
-  return { ...headers, authorization: `${ALGORITHM} Credential=${credential}, SignedHeaders=${names}, Signature=${signature}` };
+  return {
+    ...headers,
+    authorization: `${ALGORITHM} Credential=${credential}, SignedHeaders=${names}, Signature=${signature}`,
+  };
 }
 
 /** A URL with which anybody can make this request, for so many seconds. */

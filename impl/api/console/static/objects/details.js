@@ -13,20 +13,38 @@ import { listPages } from "./listing.js";
 const PREVIEW_BYTES = 64 * 1024;
 const PREVIEW_S = 900;
 const DOWNLOAD_S = 60;
-const LIFETIMES = [[3600, "1 hour"], [86_400, "1 day"], [604_800, "7 days"]];
+const LIFETIMES = [
+  [3600, "1 hour"],
+  [86_400, "1 day"],
+  [604_800, "7 days"],
+];
 
 const nameOf = ({ key }) => key.split("/").at(-1) || key;
 
 export function objectRequest(method, { bucket, key, versionId }) {
-  const aws = ["s3api", `${method.toLowerCase()}-object`, "--bucket", bucket, `--key=${key}`, ...(versionId ? ["--version-id", versionId] : [])];
-  return s3(method, { bucket, key }, { query: { versionId }, aws: method === "GET" ? [...aws, `./${nameOf({ key })}`] : aws });
+  const aws = [
+    "s3api",
+    `${method.toLowerCase()}-object`,
+    "--bucket",
+    bucket,
+    `--key=${key}`,
+    ...(versionId ? ["--version-id", versionId] : []),
+  ];
+  return s3(
+    method,
+    { bucket, key },
+    { query: { versionId }, aws: method === "GET" ? [...aws, `./${nameOf({ key })}`] : aws },
+  );
 }
 
 export async function download(object) {
   await exchange(s3("HEAD", object, { query: { versionId: object.versionId } })); // a link would not say why it fails
   const request = objectRequest("GET", object);
   remember(request);
-  const query = { ...request.query, "response-content-disposition": `attachment; filename*=UTF-8''${encode(nameOf(object))}` };
+  const query = {
+    ...request.query,
+    "response-content-disposition": `attachment; filename*=UTF-8''${encode(nameOf(object))}`,
+  };
   h("a", { href: presign({ ...request, query }, DOWNLOAD_S), download: "" }).click();
 }
 
@@ -36,7 +54,9 @@ export function share(object) {
     text: "Anybody with the link can read this object, until the link expires or your key is revoked.",
     fields: [choice("Valid for", "seconds", LIFETIMES)],
     verb: "Create link",
-    request: ({ seconds }) => ({ aws: ["s3", "presign", `s3://${object.bucket}/${object.key}`, "--expires-in", seconds] }),
+    request: ({ seconds }) => ({
+      aws: ["s3", "presign", `s3://${object.bucket}/${object.key}`, "--expires-in", seconds],
+    }),
     run: async ({ seconds }) => presign(s3("GET", object), seconds),
     done: (link) => show("Your link", copyable(link)),
   });
@@ -49,19 +69,44 @@ export function showObject(object, onChange) {
     const changed = () => Promise.all([refresh(), onChange()]);
     return [
       head ? await current(object, head) : h("p.notice", "This object is deleted."),
-      versions.some((version) => version.versionId !== "null") && [h("h3", "Versions"), rowList(versions.map((version) => versionRow(version, changed)))],
+      versions.some((version) => version.versionId !== "null") && [
+        h("h3", "Versions"),
+        rowList(versions.map((version) => versionRow(version, changed))),
+      ],
     ];
   });
 }
 
 async function current(object, head) {
-  const headers = head.getAllResponseHeaders().trim().split("\r\n").map((line) => line.split(/: (.*)/));
-  const { "content-type": type = "", "content-length": length, "last-modified": modified, etag } = Object.fromEntries(headers);
-  const stored = headers.filter(([name]) => /^x-amz-(meta-|object-lock-|server-side-|expiration|storage-class)/.test(name));
+  const headers = head
+    .getAllResponseHeaders()
+    .trim()
+    .split("\r\n")
+    .map((line) => line.split(/: (.*)/));
+  const {
+    "content-type": type = "",
+    "content-length": length,
+    "last-modified": modified,
+    etag,
+  } = Object.fromEntries(headers);
+  const stored = headers.filter(([name]) =>
+    /^x-amz-(meta-|object-lock-|server-side-|expiration|storage-class)/.test(name),
+  );
   return [
     Number(length) > 0 && (await preview(object, type)),
-    h("div.buttons", button([icon("download"), "Download"], () => download(object), "primary"), button([icon("share"), "Share"], () => share(object))),
-    facts({ Key: object.key, Size: size(Number(length)), Type: type, Modified: moment(modified), ETag: etag, ...Object.fromEntries(stored) }),
+    h(
+      "div.buttons",
+      button([icon("download"), "Download"], () => download(object), "primary"),
+      button([icon("share"), "Share"], () => share(object)),
+    ),
+    facts({
+      Key: object.key,
+      Size: size(Number(length)),
+      Type: type,
+      Modified: moment(modified),
+      ETag: etag,
+      ...Object.fromEntries(stored),
+    }),
   ];
 }
 
@@ -70,10 +115,15 @@ async function preview(object, type) {
   const [kind] = type.split("/");
   if (kind === "image") return h("img.preview", { src, alt: `Preview of ${nameOf(object)}` });
   if (kind === "video" || kind === "audio") return h(`${kind}.preview`, { src, controls: true, preload: "metadata" });
-  if (type === "application/pdf") return h("a", { href: src, target: "_blank", rel: "noopener" }, "Open the PDF in a new tab");
-  const start = await exchange(s3("GET", object, { headers: { range: `bytes=0-${PREVIEW_BYTES - 1}` } })).catch(() => null);
+  if (type === "application/pdf")
+    return h("a", { href: src, target: "_blank", rel: "noopener" }, "Open the PDF in a new tab");
+  const start = await exchange(s3("GET", object, { headers: { range: `bytes=0-${PREVIEW_BYTES - 1}` } })).catch(
+    () => null,
+  );
   const isText = start && !/[\0-\x08]/.test(start.responseText);
-  return isText ? h("pre.preview", { tabindex: 0 }, start.responseText) : h("p.notice", "There is no preview of this object.");
+  return isText
+    ? h("pre.preview", { tabindex: 0 }, start.responseText)
+    : h("p.notice", "There is no preview of this object.");
 }
 
 async function versionsOf({ bucket, key }) {
@@ -92,13 +142,29 @@ function versionRow(version, changed) {
     [moment(version.modified), what, version.isLatest && badge("current", "good")],
     !version.isMarker && !version.isLatest && button("Restore", () => restore(version, changed), "small"),
     !version.isMarker && iconButton("download", `Download ${name}`, () => download(version)),
-    iconButton("delete", `Delete ${name}`, () => askToDelete(name, "This cannot be undone.", objectRequest("DELETE", version), changed)),
+    iconButton("delete", `Delete ${name}`, () =>
+      askToDelete(name, "This cannot be undone.", objectRequest("DELETE", version), changed),
+    ),
   ];
 }
 
 function restore({ bucket, key, versionId, modified }, done) {
   const headers = { "x-amz-copy-source": `${bucket}/${encode(key)}?versionId=${versionId}` };
-  const aws = ["s3api", "copy-object", "--bucket", bucket, `--key=${key}`, "--copy-source", `${bucket}/${key}?versionId=${versionId}`];
+  const aws = [
+    "s3api",
+    "copy-object",
+    "--bucket",
+    bucket,
+    `--key=${key}`,
+    "--copy-source",
+    `${bucket}/${key}?versionId=${versionId}`,
+  ];
   const text = `A copy of the version of ${moment(modified)} becomes the current one.`;
-  ask({ title: `Restore ${key}`, text, verb: "Restore", request: () => s3("PUT", { bucket, key }, { headers, aws }), done });
+  ask({
+    title: `Restore ${key}`,
+    text,
+    verb: "Restore",
+    request: () => s3("PUT", { bucket, key }, { headers, aws }),
+    done,
+  });
 }

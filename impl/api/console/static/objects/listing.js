@@ -13,7 +13,9 @@ export function listRequest({ bucket, prefix, delimiter = "/", withVersions }, l
   const own = withVersions
     ? { versions: "", "key-marker": decode(last.NextKeyMarker), "version-id-marker": last.NextVersionIdMarker || null }
     : { "list-type": 2, "continuation-token": last.NextContinuationToken };
-  const aws = withVersions ? ["s3api", "list-object-versions", "--bucket", bucket, `--prefix=${prefix}`] : ["s3", "ls", `s3://${bucket}/${prefix}`];
+  const aws = withVersions
+    ? ["s3api", "list-object-versions", "--bucket", bucket, `--prefix=${prefix}`]
+    : ["s3", "ls", `s3://${bucket}/${prefix}`];
   return s3("GET", { bucket }, { query: { prefix, delimiter, "encoding-type": "url", "max-keys": PAGE, ...own }, aws });
 }
 
@@ -23,7 +25,10 @@ export async function* listPages(what) {
   do {
     const page = await send(listRequest(what, last));
     last = fieldsOf(page);
-    const elements = [...page.querySelectorAll("CommonPrefixes"), ...page.querySelectorAll("Contents, Version, DeleteMarker")];
+    const elements = [
+      ...page.querySelectorAll("CommonPrefixes"),
+      ...page.querySelectorAll("Contents, Version, DeleteMarker"),
+    ];
     yield { entries: elements.map((element) => entryOf(what.bucket, element)), hasMore: last.IsTruncated === "true" };
   } while (last.IsTruncated === "true");
 }

@@ -48,13 +48,19 @@ async function uploadShown(object, file) {
     stop.abort();
     row.remove();
   };
-  const row = $("uploads").appendChild(h("li", object.key, amount, iconButton("close", `Cancel ${object.key}`, cancel), bar));
+  const row = $("uploads").appendChild(
+    h("li", object.key, amount, iconButton("close", `Cancel ${object.key}`, cancel), bar),
+  );
   const onSent = (bytes) => {
     bar.value = bytes;
     fill(amount, `${size(bytes)} of ${size(file.size)}`);
   };
   const headers = { "content-type": file.type || "application/octet-stream" };
-  const whole = s3("PUT", object, { headers, body: file, aws: ["s3", "cp", `./${file.name}`, `s3://${object.bucket}/${object.key}`] });
+  const whole = s3("PUT", object, {
+    headers,
+    body: file,
+    aws: ["s3", "cp", `./${file.name}`, `s3://${object.bucket}/${object.key}`],
+  });
   try {
     await (file.size > PART_BYTES ? inParts : patiently)(whole, { onSent, signal: stop.signal });
     row.remove();
@@ -81,7 +87,9 @@ async function inParts(whole, { onSent, signal }) {
       onSent(sum(parts, (each) => each.sent));
     };
     const body = file.slice((part.number - 1) * partBytes, part.number * partBytes);
-    part.etag = (await patiently(step("PUT", body, part.number), { onSent: onPartSent, signal })).getResponseHeader("etag");
+    part.etag = (await patiently(step("PUT", body, part.number), { onSent: onPartSent, signal })).getResponseHeader(
+      "etag",
+    );
   };
   try {
     await inParallel(parts, AT_ONCE, sendPart);

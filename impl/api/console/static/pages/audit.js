@@ -18,7 +18,10 @@ export async function start() {
 async function read(command, filters, more) {
   const options = Object.entries(filters).flatMap(([name, value]) => (value ? [`--${name}`, value] : []));
   const page = await send(admin("GET", "/audit", { ...filters, ...more }, ["audit", command, ...options]));
-  fill($("missing"), Object.entries(page.missing).map(([node, why]) => h("li", `The events of ${node} are missing: ${why}`)));
+  fill(
+    $("missing"),
+    Object.entries(page.missing).map(([node, why]) => h("li", `The events of ${node} are missing: ${why}`)),
+  );
   return page;
 }
 
@@ -38,9 +41,22 @@ async function showMore(list) {
 }
 
 function rowOf(event) {
-  const result = event.kind === "denial" ? badge("denied", "bad") : event.status < 400 ? badge("done", "good") : badge("unknown", "warn");
-  const who = event.principal.endsWith(":root") ? event.account : shortName(event.principal) || h("span.hint", "unknown");
-  return [moment(event.time_ms), button(event.operation.replaceAll("_", " "), () => showEvent(event), "name"), event.resource, who, result];
+  const result =
+    event.kind === "denial"
+      ? badge("denied", "bad")
+      : event.status < 400
+        ? badge("done", "good")
+        : badge("unknown", "warn");
+  const who = event.principal.endsWith(":root")
+    ? event.account
+    : shortName(event.principal) || h("span.hint", "unknown");
+  return [
+    moment(event.time_ms),
+    button(event.operation.replaceAll("_", " "), () => showEvent(event), "name"),
+    event.resource,
+    who,
+    result,
+  ];
 }
 
 function showEvent({ time_ms, denial, ...rest }) {
@@ -49,7 +65,10 @@ function showEvent({ time_ms, denial, ...rest }) {
     const answer = await send(iam("DecodeAuthorizationMessage", { EncodedMessage: denial }, "sts"));
     currentTarget.replaceWith(h("pre", JSON.stringify(JSON.parse(answer.DecodedMessage), null, 2)));
   };
-  return showDrawer(moment(time_ms), () => [facts(Object.fromEntries(named)), denial && button("Why was this denied?", explain)]);
+  return showDrawer(moment(time_ms), () => [
+    facts(Object.fromEntries(named)),
+    denial && button("Why was this denied?", explain),
+  ]);
 }
 
 async function exportAll() {

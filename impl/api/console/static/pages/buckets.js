@@ -34,19 +34,35 @@ function rowOf({ Name: bucket, CreationDate: created }) {
     const texts = cells[0].isConnected ? await usageOf(bucket).then(usageCells, () => ["–", "–", "–"]) : [];
     texts.forEach((text, at) => fill(cells[at], text));
   });
-  const removal = s3("DELETE", { bucket }, { aws: ["s3", "rb", `s3://${bucket}`], amberio: ["buckets", "delete", bucket] });
+  const removal = s3(
+    "DELETE",
+    { bucket },
+    { aws: ["s3", "rb", `s3://${bucket}`], amberio: ["buckets", "delete", bucket] },
+  );
   const actions = [
     maySetQuotas && iconButton("quota", `Set the quota of ${bucket}`, () => setQuota(bucket)),
-    iconButton("delete", `Delete ${bucket}`, () => askToDelete(bucket, "Only an empty bucket can be deleted.", removal, refresh)),
+    iconButton("delete", `Delete ${bucket}`, () =>
+      askToDelete(bucket, "Only an empty bucket can be deleted.", removal, refresh),
+    ),
   ];
   return [h("a.name", { href: linkTo(bucket) }, icon("buckets"), bucket), ...cells, moment(created), actions];
 }
 
 function usageCells({ usage, quota }) {
-  const limits = [quota.bytes_max != null && size(quota.bytes_max), quota.objects_max != null && counted(quota.objects_max, "object")];
-  const share = Math.max(usage.size_bytes / (quota.bytes_max ?? Infinity), usage.versions / (quota.objects_max ?? Infinity));
+  const limits = [
+    quota.bytes_max != null && size(quota.bytes_max),
+    quota.objects_max != null && counted(quota.objects_max, "object"),
+  ];
+  const share = Math.max(
+    usage.size_bytes / (quota.bytes_max ?? Infinity),
+    usage.versions / (quota.objects_max ?? Infinity),
+  );
   const text = limits.filter(Boolean).join(", ");
-  return [number(usage.objects), size(usage.size_bytes), text ? [text, meter("Share of the quota used", share < 1 ? share : 1, 1)] : "none"];
+  return [
+    number(usage.objects),
+    size(usage.size_bytes),
+    text ? [text, meter("Share of the quota used", share < 1 ? share : 1, 1)] : "none",
+  ];
 }
 
 function create() {
@@ -55,7 +71,8 @@ function create() {
     text: "A name has 3 to 63 lower-case letters, digits, dots or hyphens.",
     fields: [input("Name", "bucket")],
     verb: "Create",
-    request: ({ bucket }) => s3("PUT", { bucket }, { aws: ["s3", "mb", `s3://${bucket}`], amberio: ["buckets", "create", bucket] }),
+    request: ({ bucket }) =>
+      s3("PUT", { bucket }, { aws: ["s3", "mb", `s3://${bucket}`], amberio: ["buckets", "create", bucket] }),
     done: refresh,
   });
 }
@@ -77,11 +94,23 @@ async function setQuota(bucket) {
   const request = ({ gib, objects }) => {
     const wanted = { bytes_max: gib ? Math.round(gib * GIB) : null, objects_max: objects ? Number(objects) : null };
     const options = [...(gib ? ["--size", wanted.bytes_max] : []), ...(objects ? ["--objects", objects] : [])];
-    return admin("PUT", `/buckets/${bucket}/quota`, wanted, ["buckets", "quota", bucket, ...(options.length ? options : ["--none"])]);
+    return admin("PUT", `/buckets/${bucket}/quota`, wanted, [
+      "buckets",
+      "quota",
+      bucket,
+      ...(options.length ? options : ["--none"]),
+    ]);
   };
   const fields = [
     input("Size in GiB", "gib", { ...limit, step: "any", value: quota.bytes_max && quota.bytes_max / GIB }),
     input("Objects", "objects", { ...limit, value: quota.objects_max }),
   ];
-  ask({ title: `Quota of ${bucket}`, text: "Old versions and unfinished uploads count, too.", fields, verb: "Save", request, done: refresh });
+  ask({
+    title: `Quota of ${bucket}`,
+    text: "Old versions and unfinished uploads count, too.",
+    fields,
+    verb: "Save",
+    request,
+    done: refresh,
+  });
 }

@@ -52,65 +52,109 @@ function update(status) {
   if (cluster && status.time_ms > cluster.time_ms + RECONNECT_MS / 2) points.push(ratesBetween(cluster, status));
   if (points.length > POINTS_MAX) points.shift();
   cluster = status;
-  patch($("about"), `${counted(status.replicas, "replica")} of each object, ${status.write_quorum} to acknowledge a write · seen from ${status.seen_from}`);
-  patch($("problems"), status.problems.map((problem) => h("li", problem)));
+  patch(
+    $("about"),
+    `${counted(status.replicas, "replica")} of each object, ${status.write_quorum} to acknowledge a write · seen from ${status.seen_from}`,
+  );
+  patch(
+    $("problems"),
+    status.problems.map((problem) => h("li", problem)),
+  );
   patch($("summary"), summary());
   patch($("charts"), CHARTS.map(chart));
   const racks = [...Map.groupBy(status.nodes, (node) => node.rack)];
-  patch($("racks"), racks.map(([rack, nodes]) => h("div.rack", h("h3", `Rack ${rack}`), nodes.map(card))));
+  patch(
+    $("racks"),
+    racks.map(([rack, nodes]) => h("div.rack", h("h3", `Rack ${rack}`), nodes.map(card))),
+  );
 }
 
 /** The traffic per second of the nodes that ran all the time between two statuses. */
 function ratesBetween(earlier, later) {
   const pairs = later.nodes.map((node, at) => [earlier.nodes[at].report, node.report]);
   const steady = pairs.filter(([was, is]) => was && was.incarnation === is?.incarnation && is.uptime_s > was.uptime_s);
-  const rate = (name) => sum(steady, ([was, is]) => (is.traffic[name] - was.traffic[name]) / (is.uptime_s - was.uptime_s));
+  const rate = (name) =>
+    sum(steady, ([was, is]) => (is.traffic[name] - was.traffic[name]) / (is.uptime_s - was.uptime_s));
   const names = ["requests", "errors", "total_s", "received_bytes", "sent_bytes"];
   return { sinceMs: earlier.time_ms, ...Object.fromEntries(names.map((name) => [name, rate(name)])) };
 }
 
 function summary() {
-  const tile = (name, figure, hint, tone = "") => h("div.card", h("dt", name), h(`dd.figure.${tone}`, figure), h("dd.hint", hint));
+  const tile = (name, figure, hint, tone = "") =>
+    h("div.card", h("dt", name), h(`dd.figure.${tone}`, figure), h("dd.hint", hint));
   const disks = reachable().flatMap((node) => node.report.disks);
   const lags = reachable().flatMap((node) => node.report.archive ?? []);
   const { complete, degraded, unavailable } = cluster.slots;
-  const [slots, state] = unavailable ? [unavailable, "have no quorum"] : degraded ? [degraded, "lack a replica"] : [complete, "have all replicas"];
-  const lag = lags.some((each) => each.pending) ? `${duration(Math.max(...lags.map((each) => each.oldest_s)))} behind` : "Up to date";
+  const [slots, state] = unavailable
+    ? [unavailable, "have no quorum"]
+    : degraded
+      ? [degraded, "lack a replica"]
+      : [complete, "have all replicas"];
+  const lag = lags.some((each) => each.pending)
+    ? `${duration(Math.max(...lags.map((each) => each.oldest_s)))} behind`
+    : "Up to date";
   return [
-    tile("Health", cluster.health, `${reachable().length} of ${counted(cluster.nodes.length, "node")} up`, toneOf(cluster.health)),
-    tile("Slots", number(slots), `of ${number(complete + degraded + unavailable)} ${state}`, unavailable ? "bad" : degraded ? "warn" : ""),
-    tile("Free space", size(sum(disks, (disk) => disk.free_bytes)), `on ${counted(disks.length, "disk")}, for all replicas`),
-    lags.length ? tile("Archive", lag, "on the slowest node") : tile("Archive", "None", "objects are on the disks only"),
+    tile(
+      "Health",
+      cluster.health,
+      `${reachable().length} of ${counted(cluster.nodes.length, "node")} up`,
+      toneOf(cluster.health),
+    ),
+    tile(
+      "Slots",
+      number(slots),
+      `of ${number(complete + degraded + unavailable)} ${state}`,
+      unavailable ? "bad" : degraded ? "warn" : "",
+    ),
+    tile(
+      "Free space",
+      size(sum(disks, (disk) => disk.free_bytes)),
+      `on ${counted(disks.length, "disk")}, for all replicas`,
+    ),
+    lags.length
+      ? tile("Archive", lag, "on the slowest node")
+      : tile("Archive", "None", "objects are on the disks only"),
   ];
 }
 
 function chart([name, valueOf, format]) {
   const values = points.map(valueOf);
-  const peak = points.length ? `peak ${format(Math.max(...values))} in ${duration((cluster.time_ms - points[0].sinceMs) / 1000)}` : "measuring";
+  const peak = points.length
+    ? `peak ${format(Math.max(...values))} in ${duration((cluster.time_ms - points[0].sinceMs) / 1000)}`
+    : "measuring";
   const now = h("p.figure", points.length ? format(values.at(-1)) : "–");
   return h("figure.card", h("figcaption.hint", name), now, lineChart(`${name}: ${peak}`, values), h("p.hint", peak));
 }
 
 function card({ node, address, slots, status, report }) {
   const top = h("div.spread", h("div", h("h4", node), h("p.hint", address)), badge(status, toneOf(status)));
-  if (!report) return h("div.card.node.stack", top, h("p.hint", `No answer. It holds replicas of ${counted(slots, "slot")}.`));
+  if (!report)
+    return h("div.card.node.stack", top, h("p.hint", `No answer. It holds replicas of ${counted(slots, "slot")}.`));
   const { archive, healing } = report;
   const act = (text, open) =>
     h("button.small", { type: "button", "aria-label": `${text} ${node}`, onclick: () => open(node, report) }, text);
   const known = facts({
-    "Slots": number(slots),
+    Slots: number(slots),
     "Up for": duration(report.uptime_s),
-    "Memory": size(report.memory_bytes),
+    Memory: size(report.memory_bytes),
     "Not yet archived": archive && `${counted(archive.pending, "object")}, ${size(archive.pending_bytes)}`,
-    "Healing": healing.is_running ? "running" : healing.behind && `${number(healing.healed)} of ${number(healing.behind)} healed`,
+    Healing: healing.is_running
+      ? "running"
+      : healing.behind && `${number(healing.healed)} of ${number(healing.behind)} healed`,
   });
   const buttons = h("div.buttons", act(report.is_draining ? "Undrain" : "Drain", drain), act("Restart", restart));
   return h("div.card.node.stack", top, known, report.disks.map(diskRow), buttons);
 }
 
 function diskRow({ disk, path, status, size_bytes, free_bytes }) {
-  const room = status === "healthy" ? h("span.hint", `${size(free_bytes)} free of ${size(size_bytes)}`) : badge(status, "bad");
-  return h("div", { title: path }, h("div.spread", `Disk ${disk}`, room), meter(`Space used on ${path}`, size_bytes - free_bytes, size_bytes));
+  const room =
+    status === "healthy" ? h("span.hint", `${size(free_bytes)} free of ${size(size_bytes)}`) : badge(status, "bad");
+  return h(
+    "div",
+    { title: path },
+    h("div.spread", `Disk ${disk}`, room),
+    meter(`Space used on ${path}`, size_bytes - free_bytes, size_bytes),
+  );
 }
 
 function drain(node, report) {
@@ -119,7 +163,8 @@ function drain(node, report) {
     title: `${verb} ${node}`,
     text: "Load balancers and other nodes send no new work to a node that drains. It keeps its data, and still votes.",
     verb,
-    request: () => admin("PUT", `/nodes/${node}/drain`, { draining: !report.is_draining }, ["nodes", verb.toLowerCase(), node]),
+    request: () =>
+      admin("PUT", `/nodes/${node}/drain`, { draining: !report.is_draining }, ["nodes", verb.toLowerCase(), node]),
   });
 }
 
@@ -148,7 +193,10 @@ function reload() {
   const request = () => onEach("reload", ["cluster", "reload"]);
   const run = async () => {
     const answers = await Promise.all(request().map(send));
-    const problems = answers.flatMap((each) => [...each.refused, ...each.restart_needed.map((name) => `${name} needs a restart`)]);
+    const problems = answers.flatMap((each) => [
+      ...each.refused,
+      ...each.restart_needed.map((name) => `${name} needs a restart`),
+    ]);
     if (problems.length) throw new Error([...new Set(problems)].join("; "));
   };
   const text = "Each node reads its configuration, keys and certificate again.";

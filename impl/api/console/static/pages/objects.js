@@ -14,7 +14,15 @@ const selected = new Set();
 let bucket, prefix, pages, rows;
 
 const setting = (method, name, options = [], body = undefined) =>
-  s3(method, { bucket }, { query: { [name]: "" }, body, aws: ["s3api", `${method.toLowerCase()}-bucket-${name}`, "--bucket", bucket, ...options] });
+  s3(
+    method,
+    { bucket },
+    {
+      query: { [name]: "" },
+      body,
+      aws: ["s3api", `${method.toLowerCase()}-bucket-${name}`, "--bucket", bucket, ...options],
+    },
+  );
 
 export async function start() {
   addEventListener("hashchange", enter);
@@ -36,7 +44,9 @@ function enter() {
   fill($("title"), bucket);
   fill($("about"), `s3://${bucket}/${prefix}`);
   const folders = prefix.split("/").slice(0, -1);
-  const links = folders.map((name, at) => h("a", { href: linkTo(bucket, `${folders.slice(0, at + 1).join("/")}/`) }, name || "(no name)"));
+  const links = folders.map((name, at) =>
+    h("a", { href: linkTo(bucket, `${folders.slice(0, at + 1).join("/")}/`) }, name || "(no name)"),
+  );
   fill($("crumbs"), h("a", { href: "buckets" }, "Buckets"), h("a", { href: linkTo(bucket) }, bucket), links);
   $("crumbs").lastChild.setAttribute("aria-current", "location");
   $("filter").value = "";
@@ -74,7 +84,11 @@ function rowOf(entry) {
   if (entry.isFolder) return [box, h("a.name", { href: linkTo(bucket, entry.key) }, icon("folder"), name), "", "", bin];
   const link = button([icon("file"), name], () => showObject(object, refresh), "name");
   if (entry.isMarker) return ["", link, badge("deleted"), moment(entry.modified), ""];
-  const actions = [iconButton("download", `Download ${name}`, () => download(object)), iconButton("share", `Share ${name}`, () => share(object)), bin];
+  const actions = [
+    iconButton("download", `Download ${name}`, () => download(object)),
+    iconButton("share", `Share ${name}`, () => share(object)),
+    bin,
+  ];
   return [box, link, size(entry.sizeBytes), moment(entry.modified), actions];
 }
 
@@ -85,11 +99,15 @@ function acceptFiles() {
     target.value = "";
     return upload({ bucket, prefix }, files).then(refresh);
   };
-  document.ondragover = document.ondragleave = document.ondrop = async (event) => {
-    event.preventDefault();
-    $("drop").classList.toggle("over", event.type === "dragover");
-    if (event.type === "drop") await upload({ bucket, prefix }, await droppedFiles(event.dataTransfer)).then(refresh);
-  };
+  document.ondragover =
+    document.ondragleave =
+    document.ondrop =
+      async (event) => {
+        event.preventDefault();
+        $("drop").classList.toggle("over", event.type === "dragover");
+        if (event.type === "drop")
+          await upload({ bucket, prefix }, await droppedFiles(event.dataTransfer)).then(refresh);
+      };
 }
 
 function remove(entries) {
@@ -106,7 +124,10 @@ function remove(entries) {
     text: `${ofFolders}This cannot be undone, unless the bucket keeps versions.`,
     verb: "Delete",
     isDangerous: true,
-    request: () => entries.map((entry) => (entry.isFolder ? { aws: ["s3", "rm", "--recursive", `s3://${bucket}/${entry.key}`] } : removal(entry))),
+    request: () =>
+      entries.map((entry) =>
+        entry.isFolder ? { aws: ["s3", "rm", "--recursive", `s3://${bucket}/${entry.key}`] } : removal(entry),
+      ),
     run: () => inParallel(entries, DELETES_AT_ONCE, removeOne),
     done: refresh,
   });
@@ -136,7 +157,8 @@ async function editPolicy() {
     text: "What other accounts and anonymous clients may do. Leave it empty for no policy.",
     fields: [editor("Policy", "policy", await send(setting("GET", "policy")).catch(ifRefused([404], null)))],
     verb: "Save",
-    request: ({ policy }) => (policy.trim() ? setting("PUT", "policy", ["--policy", policy], policy) : setting("DELETE", "policy")),
+    request: ({ policy }) =>
+      policy.trim() ? setting("PUT", "policy", ["--policy", policy], policy) : setting("DELETE", "policy"),
     done: () => toast("The policy is saved"),
   });
 }

@@ -7,7 +7,13 @@ import { iam, listIam, send } from "../requests.js";
 const VERSIONS_MAX = 5;
 const EXAMPLE = {
   Version: "2012-10-17",
-  Statement: [{ Effect: "Allow", Action: ["s3:ListBucket", "s3:GetObject"], Resource: ["arn:aws:s3:::photos", "arn:aws:s3:::photos/*"] }],
+  Statement: [
+    {
+      Effect: "Allow",
+      Action: ["s3:ListBucket", "s3:GetObject"],
+      Resource: ["arn:aws:s3:::photos", "arn:aws:s3:::photos/*"],
+    },
+  ],
 };
 
 const isBuiltIn = (policy) => policy.Arn.startsWith("arn:aws:iam::aws:");
@@ -35,7 +41,9 @@ function rowOf(policy) {
 
 /** The requests that delete the versions which are not in force, oldest first. */
 async function removalsOfVersions({ Arn: PolicyArn }) {
-  const unused = (await listIam("ListPolicyVersions", "Versions", { PolicyArn })).filter((version) => !version.IsDefaultVersion);
+  const unused = (await listIam("ListPolicyVersions", "Versions", { PolicyArn })).filter(
+    (version) => !version.IsDefaultVersion,
+  );
   unused.sort((one, other) => one.VersionId.slice(1) - other.VersionId.slice(1));
   return unused.map(({ VersionId }) => iam("DeletePolicyVersion", { PolicyArn, VersionId }));
 }
@@ -51,11 +59,19 @@ async function open(policy) {
     await send(request(values));
     toast("The policy is in force");
   };
-  ask({ title: `Edit ${name}`, fields: [editor("Document", "PolicyDocument", JSON.parse(text))], verb: "Save", request, run, done: refresh });
+  ask({
+    title: `Edit ${name}`,
+    fields: [editor("Document", "PolicyDocument", JSON.parse(text))],
+    verb: "Save",
+    request,
+    run,
+    done: refresh,
+  });
 }
 
 async function remove(policy) {
-  if (policy.AttachmentCount) return show(`${policy.PolicyName} is in use`, "Detach it from its users, groups and roles first.");
+  if (policy.AttachmentCount)
+    return show(`${policy.PolicyName} is in use`, "Detach it from its users, groups and roles first.");
   const requests = [...(await removalsOfVersions(policy)), iam("DeletePolicy", { PolicyArn: policy.Arn })];
   askToDelete(policy.PolicyName, "This cannot be undone.", requests, refresh);
 }

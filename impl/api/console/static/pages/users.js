@@ -13,15 +13,28 @@ export async function start() {
 
 async function refresh() {
   const users = await listIam("ListUsers", "Users");
-  fillFiltered($("users"), users, { nameOf: (user) => user.UserName, rowOf: (user) => rowOf("User", user), ifEmpty: "No users yet." });
+  fillFiltered($("users"), users, {
+    nameOf: (user) => user.UserName,
+    rowOf: (user) => rowOf("User", user),
+    ifEmpty: "No users yet.",
+  });
   const groups = await listIam("ListGroups", "Groups");
-  fillTable($("groups"), groups.map((group) => rowOf("Group", group)), "No groups yet.");
+  fillTable(
+    $("groups"),
+    groups.map((group) => rowOf("Group", group)),
+    "No groups yet.",
+  );
 }
 
 function rowOf(kind, holder) {
   const name = holder[`${kind}Name`];
   const link = button([icon("users"), name], () => showHolder(kind, name), "name");
-  return [link, holder.Arn, moment(holder.CreateDate), iconButton("delete", `Delete ${name}`, () => remove(kind, name))];
+  return [
+    link,
+    holder.Arn,
+    moment(holder.CreateDate),
+    iconButton("delete", `Delete ${name}`, () => remove(kind, name)),
+  ];
 }
 
 function create(kind) {
@@ -44,10 +57,20 @@ async function belongingsOf(kind, name) {
     kind === "User" ? listIam("ListGroupsForUser", "Groups", own) : listIam("GetGroup", "Users", own),
   ]);
   return {
-    keys: keys.map(({ AccessKeyId, Status }) => ({ name: AccessKeyId, Status, removal: iam("DeleteAccessKey", { ...own, AccessKeyId }) })),
+    keys: keys.map(({ AccessKeyId, Status }) => ({
+      name: AccessKeyId,
+      Status,
+      removal: iam("DeleteAccessKey", { ...own, AccessKeyId }),
+    })),
     policies: [
-      ...attached.map(({ PolicyName, PolicyArn }) => ({ name: PolicyName, removal: iam(`Detach${kind}Policy`, { ...own, PolicyArn }) })),
-      ...inline.map((PolicyName) => ({ name: `${PolicyName} (inline)`, removal: iam(`Delete${kind}Policy`, { ...own, PolicyName }) })),
+      ...attached.map(({ PolicyName, PolicyArn }) => ({
+        name: PolicyName,
+        removal: iam(`Detach${kind}Policy`, { ...own, PolicyArn }),
+      })),
+      ...inline.map((PolicyName) => ({
+        name: `${PolicyName} (inline)`,
+        removal: iam(`Delete${kind}Policy`, { ...own, PolicyName }),
+      })),
     ],
     memberships: others.map(({ UserName, GroupName }) => ({
       name: UserName ?? GroupName,
@@ -57,8 +80,11 @@ async function belongingsOf(kind, name) {
 }
 
 async function remove(kind, name) {
-  const removals = Object.values(await belongingsOf(kind, name)).flat().map((each) => each.removal);
-  const text = kind === "User" ? "Its keys stop working at once. Its objects stay." : "Its members lose the group's policies.";
+  const removals = Object.values(await belongingsOf(kind, name))
+    .flat()
+    .map((each) => each.removal);
+  const text =
+    kind === "User" ? "Its keys stop working at once. Its objects stay." : "Its members lose the group's policies.";
   askToDelete(name, text, [...removals, iam(`Delete${kind}`, { [`${kind}Name`]: name })], refresh);
 }
 
@@ -67,7 +93,12 @@ function showHolder(kind, name) {
     const { keys, policies, memberships } = await belongingsOf(kind, name);
     const row = (each) => {
       const title = `Remove ${each.name}`;
-      return [each.name, iconButton("close", title, () => ask({ title, verb: "Remove", isDangerous: true, request: () => each.removal, done }))];
+      return [
+        each.name,
+        iconButton("close", title, () =>
+          ask({ title, verb: "Remove", isDangerous: true, request: () => each.removal, done }),
+        ),
+      ];
     };
     const keyRow = (key) => [
       [h("code", key.name), " ", badge(key.Status.toLowerCase(), key.Status === "Active" ? "good" : "")],
@@ -77,14 +108,23 @@ function showHolder(kind, name) {
     return [
       section("Policies", "Attach policy", () => attach(kind, name, done), policies.map(row)),
       kind === "User" && section("Access keys", "Create key", () => createKey(name, done), keys.map(keyRow)),
-      section(kind === "User" ? "Groups" : "Members", kind === "User" ? "Add to group" : "Add user", () => join(kind, name, done), memberships.map(row)),
+      section(
+        kind === "User" ? "Groups" : "Members",
+        kind === "User" ? "Add to group" : "Add user",
+        () => join(kind, name, done),
+        memberships.map(row),
+      ),
       kind === "User" && h("a", { href: `simulator#${encodeURIComponent(name)}` }, `Find out what ${name} may do`),
     ];
   });
 }
 
 const section = (title, verb, add, rows) =>
-  h("div.card.stack", h("div.spread", h("h3", title), button(verb, add, "small")), rows.length ? rowList(rows) : h("p.hint", "None."));
+  h(
+    "div.card.stack",
+    h("div.spread", h("h3", title), button(verb, add, "small")),
+    rows.length ? rowList(rows) : h("p.hint", "None."),
+  );
 
 async function attach(kind, name, done) {
   const policies = (await listIam("ListPolicies", "Policies")).map((policy) => [policy.Arn, policy.PolicyName]);
@@ -97,20 +137,46 @@ async function join(kind, name, done) {
   const other = kind === "User" ? "Group" : "User";
   const names = (await listIam(`List${other}s`, `${other}s`)).map((each) => each[`${other}Name`]);
   const request = (chosen) => iam("AddUserToGroup", { [`${kind}Name`]: name, ...chosen });
-  const fields = [choice(other, `${other}Name`, names.map((each) => [each, each]))];
-  ask({ title: kind === "User" ? `Add ${name} to a group` : `Add a user to ${name}`, fields, verb: "Add", request, done });
+  const fields = [
+    choice(
+      other,
+      `${other}Name`,
+      names.map((each) => [each, each]),
+    ),
+  ];
+  ask({
+    title: kind === "User" ? `Add ${name} to a group` : `Add a user to ${name}`,
+    fields,
+    verb: "Add",
+    request,
+    done,
+  });
 }
 
 function createKey(UserName, refreshed) {
   const done = ({ AccessKey: key }) => {
     const warning = h("p.notice.warn", "Copy the secret key now. It is never shown again.");
-    show(`New key of ${UserName}`, [warning, h("div", "Access key", copyable(key.AccessKeyId)), h("div", "Secret key", copyable(key.SecretAccessKey))]);
+    show(`New key of ${UserName}`, [
+      warning,
+      h("div", "Access key", copyable(key.AccessKeyId)),
+      h("div", "Secret key", copyable(key.SecretAccessKey)),
+    ]);
     return refreshed();
   };
-  ask({ title: `Create a key for ${UserName}`, verb: "Create", request: () => iam("CreateAccessKey", { UserName }), done });
+  ask({
+    title: `Create a key for ${UserName}`,
+    verb: "Create",
+    request: () => iam("CreateAccessKey", { UserName }),
+    done,
+  });
 }
 
 function switchKey(UserName, { name, Status: was }, done) {
   const [verb, Status] = was === "Active" ? ["Disable", "Inactive"] : ["Enable", "Active"];
-  ask({ title: `${verb} ${name}`, verb, request: () => iam("UpdateAccessKey", { UserName, AccessKeyId: name, Status }), done });
+  ask({
+    title: `${verb} ${name}`,
+    verb,
+    request: () => iam("UpdateAccessKey", { UserName, AccessKeyId: name, Status }),
+    done,
+  });
 }

@@ -7,7 +7,11 @@ import { counted, moment, number, sum } from "../format.js";
 import { admin, send, sleep } from "../requests.js";
 
 const POLL_MS = 700;
-const SPANS = [[10, "10 minutes"], [60, "hour"], [1440, "day"]];
+const SPANS = [
+  [10, "10 minutes"],
+  [60, "hour"],
+  [1440, "day"],
+];
 
 let path;
 
@@ -33,7 +37,12 @@ async function follow({ stage, verdict }) {
     ({ stage, verdict } = await send(admin("GET", path)));
   }
   if (verdict) return showVerdict(verdict);
-  say("", "verify", "Not verified yet", "The nodes must have written traces since their first start: set trace.enabled, or use quickstart --trace.");
+  say(
+    "",
+    "verify",
+    "Not verified yet",
+    "The nodes must have written traces since their first start: set trace.enabled, or use quickstart --trace.",
+  );
 }
 
 function say(tone, picture, title, text) {
@@ -42,8 +51,10 @@ function say(tone, picture, title, text) {
 
 function showVerdict(verdict) {
   const scope = `${counted(verdict.events, "event")} on ${counted(verdict.traces, "path")}`;
-  if (verdict.status === "accepted") say("good", "verify", "Accepted", `All ${scope} are steps that the specification allows.`);
-  else if (verdict.status === "refused") say("bad", "warning", "Refused", `Among ${scope} are some that the specification does not allow.`);
+  if (verdict.status === "accepted")
+    say("good", "verify", "Accepted", `All ${scope} are steps that the specification allows.`);
+  else if (verdict.status === "refused")
+    say("bad", "warning", "Refused", `Among ${scope} are some that the specification does not allow.`);
   else say("warn", "warning", "Could not check", verdict.reasons.join(" "));
   if (!verdict.events) return;
   const taken = Object.entries(verdict.coverage).filter(([, branches]) => branches.all);
@@ -54,7 +65,10 @@ function showVerdict(verdict) {
     timeline(verdict),
     verdict.refused.map((refusal) => h("div.card.stack", h("h3", refusal.key), h("pre", refusal.text))),
     h("h2", "Actions of the specification that were replayed"),
-    h("div.card.buttons", taken.map(([action, branches]) => badge(`${action} ${number(branches.all)}`))),
+    h(
+      "div.card.buttons",
+      taken.map(([action, branches]) => badge(`${action} ${number(branches.all)}`)),
+    ),
     h("div.buttons", button([icon("download"), "Download the full report"], download)),
   );
 }
@@ -63,8 +77,13 @@ function timeline({ timeline: lanes, since_ms, until_ms, refused }) {
   const top = Math.max(...Object.values(lanes).flat());
   const rows = Object.entries(lanes).map(([node, counts]) => {
     const own = refused.filter((refusal) => refusal.event.startsWith(`${node}.`));
-    const marked = own.map((refusal) => Math.max(0, Math.floor((counts.length * (refusal.time_ms - since_ms)) / (until_ms - since_ms))));
-    return [h("b", node), barChart(`${node}: ${counted(sum(counts, Number), "event")}, ${own.length} refused`, counts, top, marked)];
+    const marked = own.map((refusal) =>
+      Math.max(0, Math.floor((counts.length * (refusal.time_ms - since_ms)) / (until_ms - since_ms))),
+    );
+    return [
+      h("b", node),
+      barChart(`${node}: ${counted(sum(counts, Number), "event")}, ${own.length} refused`, counts, top, marked),
+    ];
   });
   return h("div.card.lanes", rows, h("p.spread.hint", h("span", moment(since_ms)), h("span", moment(until_ms))));
 }

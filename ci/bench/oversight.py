@@ -1,0 +1,47 @@
+"""What the audit log, rate limits and the sandbox add to each request while no limit is set, in CPU time.
+
+python -m ci.bench.oversight
+"""
+
+import asyncio
+import time
+from unittest.mock import AsyncMock, MagicMock
+
+from impl.access.credentials import Identity
+from impl.api.admin.limits import LimitsAdmin
+from impl.api.admin.oversight import Oversight
+from impl.api.http.exchange import Answer, Operation, Request
+from impl.api.http.routes import Route
+from impl.doors import RealClock
+
+REQUESTS = 20_000
+ROUNDS = 5
+KEY = Identity("AKIAALICE", "alice")
+ANSWER = Answer(200, (*[("x-amz-other", "")] * 4, ("Content-Type", "binary/octet-stream")))
+
+
+async def _handle(request: Request) -> Answer:
+    request.signed_by(KEY)
+    return ANSWER
+
+
+async def _cost_us(route: Route, method: str) -> float:
+    request, handle = Request(method, "/photos/cat.jpg", "", {}, "1"), route.operations[method].handle
+    began_s = time.process_time()
+    for _ in range(REQUESTS):
+        await handle(request)
+    return (time.process_time() - began_s) / REQUESTS * 1e6
+
+
+async def main() -> None:
+    """Print the difference between the best rounds with and without."""
+    limits = LimitsAdmin(MagicMock(head=AsyncMock(return_value=None)), MagicMock(), RealClock())
+    bare = Route("/.*", {"GET": Operation("s3_get_object", _handle), "PUT": Operation("s3_put_object", _handle)})
+    [overseen] = Oversight(MagicMock(), limits, audits_objects=False, has_console=True).around([bare])
+    for method in bare.operations:
+        before, after = [min([await _cost_us(route, method) for _ in range(ROUNDS)]) for route in (bare, overseen)]
+        print(f"{method}: {after - before:.1f} µs more")
+
+
+if __name__ == "__main__":
+    asyncio.run(main())
