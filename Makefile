@@ -43,6 +43,7 @@ fuzz: .venv/.ready  ## feed each parser of untrusted input a million inputs, gui
 model: .venv/.ready  ## check every bounded model and refute every broken twin (minutes)
 	$(BIN)/checker model --deep
 	$(BIN)/checker model --spec bucket
+	$(BIN)/checker model --spec quota
 	$(BIN)/checker model --spec leases
 	$(BIN)/checker model --spec access
 	$(BIN)/checker model --spec volume

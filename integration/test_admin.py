@@ -2,6 +2,7 @@
 
 import json
 import re
+import socket
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -72,6 +73,7 @@ def test_only_the_operators_account_can_grant_admin_rights(nodes: Administered, 
         ("PUT /buckets/missing/quota", b"{}", 404),
         ("PUT /buckets/missing/quota", b'{"bytes": 1}', 400),
         ("PUT /limits/bob", b'{"requests_per_s": 0}', 400),
+        ("PUT /limits/misspelt", b'{"requests_per_s": 1}', 404),
         ("PUT /nodes/n2/drain", b"\xff[", 400),
     ],
 )
@@ -160,6 +162,17 @@ def test_a_quota_holds_for_each_way_to_write_and_lets_a_full_bucket_shrink(nodes
     assert nodes.request("PUT /full/c", b"x").status == 200
     usage = nodes.json("buckets", "usage", "full")["full"]["usage"]
     assert [usage[name] for name in ("objects", "versions", "size_bytes", "upload_bytes")] == [1, 2, 101, 40]
+
+
+def test_an_upload_in_progress_keeps_its_room_while_the_bucket_is_measured(nodes: Administered) -> None:
+    nodes.request("PUT /slow")
+    nodes.json("buckets", "quota", "slow", "--size", 150_000)
+    head = f"PUT /slow/a HTTP/1.1\r\nHost: n1\r\nAuthorization: Bearer {token('AKIAROOT')}\r\n"
+    with socket.create_connection(("127.0.0.1", nodes.ports["n1"])) as slow:
+        slow.sendall(f"{head}Content-Length: 100000\r\nExpect: 100-continue\r\n\r\n".encode())
+        assert b"100 Continue" in slow.recv(100)
+        assert nodes.request("PUT /slow/b", bytes(60_000)).status == 403
+    wait_until(lambda: nodes.request("PUT /slow/b", bytes(60_000)).status == 200)
 
 
 def test_a_rate_limit_slows_one_key_and_its_sessions_on_every_node(nodes: Administered) -> None:

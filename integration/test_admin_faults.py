@@ -7,6 +7,7 @@ import signal
 import time
 from collections.abc import Iterator
 from contextlib import suppress
+from http.client import HTTPException
 from pathlib import Path
 
 import pytest
@@ -43,7 +44,7 @@ def test_acknowledged_changes_and_their_audit_events_survive_a_kill_of_all_nodes
     acknowledged, numbers = [0], itertools.count(1)
 
     def change() -> None:
-        with suppress(OSError):
+        with suppress(OSError, HTTPException):
             if nodes.request(f"PUT /_admin/v1/buckets/durable/quota?bytes_max={(most := next(numbers))}").status == 200:
                 acknowledged.append(most)
 

@@ -77,6 +77,7 @@ def test_a_kept_log_has_as_many_states_as_its_model_promises(path: Path) -> None
     [
         pytest.param("register", marks=pytest.mark.deep),
         "tiering",
+        "quota",
         "bucket",
         "volume",
         "access",

@@ -35,7 +35,7 @@ async def _cost_us(route: Route, method: str) -> float:
 
 async def main() -> None:
     """Print the difference between the best rounds with and without."""
-    limits = LimitsAdmin(MagicMock(head=AsyncMock(return_value=None)), MagicMock(), RealClock())
+    limits = LimitsAdmin(MagicMock(head=AsyncMock(return_value=None)), MagicMock(), MagicMock(), RealClock())
     bare = Route("/.*", {"GET": Operation("s3_get_object", _handle), "PUT": Operation("s3_put_object", _handle)})
     [overseen] = Oversight(MagicMock(), limits, audits_objects=False, has_console=True).around([bare])
     for method in bare.operations:

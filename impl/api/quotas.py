@@ -3,6 +3,7 @@
 There is no counter that all writes would have to agree on. A node measures a bucket by listing it, and adds the writes
 that it has admitted since. So writes through one node never exceed a quota, and those through several may, by what the
 others admit between two measurements. A node that has not measured a large bucket yet counts only its own writes.
+Spec: Quota.tla.
 """
 
 import asyncio

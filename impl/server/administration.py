@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
+from impl.access.iam.directory import Directory
 from impl.admin.audit_log import AuditLog
 from impl.api.admin.api import DescriptionAdmin, admin_routes
 from impl.api.admin.audit import AuditAdmin
@@ -35,7 +36,9 @@ RELAYED_AT_ONCE_MAX: Final = 32
 class Administration:
     """The administration of one node. Its `task` must be started, and `close` called."""
 
-    def __init__(self, settings: Settings, cluster: Cluster, running: Running, process: NodeProcess) -> None:
+    def __init__(
+        self, settings: Settings, cluster: Cluster, running: Running, process: NodeProcess, identities: Directory
+    ) -> None:
         node, clock = running.node, RealClock()
         self._settings = settings
         self._addresses = addresses(settings, node.node_id)
@@ -48,7 +51,7 @@ class Administration:
         process.problems = lambda: [self._log.trouble] if self._log.trouble else []
         self.task = BackgroundTask("audit", self._log.flush, every(clock, AUDIT_EVERY_S), rests_first=True)
         audit = AuditAdmin(self._log, node.node_id, self.relay, clock)
-        limits = LimitsAdmin(node, self.relay, clock)
+        limits = LimitsAdmin(node, identities, self.relay, clock)
         nodes = NodesAdmin(node, running.healer, running.liveness, process, settings, clock)
         traces = TracesAdmin(settings.trace, running.flush, self.relay, clock)
         whole = ClusterAdmin(node, nodes, self.relay, settings, cluster.table, clock)

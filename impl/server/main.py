@@ -196,9 +196,10 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
     if node is None:
         return 0
     extras, process = Extras(settings), ProcessMetrics(RealClock())
-    admin = Administration(settings, cluster, node, NodeProcess(start.shared.configuration, reloads, stop))
+    cluster_keys = ClusterKeys(node.node, _master_keys(settings))
+    directory = Directory(node.node, keys.ring, cluster_keys, RealClock(), RealRandom())
+    admin = Administration(settings, cluster, node, NodeProcess(start.shared.configuration, reloads, stop), directory)
     try:
-        cluster_keys = ClusterKeys(node.node, _master_keys(settings))
         rotation = Rotation(node.node, cluster_keys, RealClock(), settings.encryption.rotation_grace_s)
         node.collectors += (rotation,)
         reloads.register("master keys", _master_keys, rotation.take_over, covers=("encryption.keys",))
@@ -206,7 +207,6 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
         encryption = Encryption(node.node, cluster_keys, RealRandom(), vault)
         writers = Writers(node.node, settings.s3.rules)
         api = NativeApi(node.node, encryption, writers)
-        directory = Directory(node.node, keys.ring, cluster_keys, RealClock(), RealRandom())
         verifier = Verifier(keys.ring, settings.s3.region, settings.s3.simple_keys, settings.s3.signature_v2, directory)
         iam = IamApi(node.node, verifier, settings.access.oidc_issuers)
         s3 = S3Api(

@@ -4,7 +4,7 @@ import json
 import tempfile
 from pathlib import Path
 
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from impl.admin.snapshot import cut_consistently
@@ -14,6 +14,7 @@ Node = st.sampled_from(NODES)
 
 
 @given(st.lists(st.tuples(Node, Node), min_size=15, max_size=30), st.tuples(*[st.integers(0, 30)] * 3))
+@example([("n3.1", "n3.1"), ("n3.1", "n2.1"), ("n2.1", "n1.1")], (9, 9, 0))  # one cut makes another necessary
 def test_the_cut_is_the_largest_consistent_one(messages: list[tuple[str, str]], copied_at: tuple[int, ...]) -> None:
     start = '{"seq":1,"time_ms":0}\n'
     copies, expected = dict.fromkeys(NODES, start), dict.fromkeys(NODES, start)

@@ -15,13 +15,16 @@ from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
 from impl import metrics
+from impl.access.arns import account_id
 from impl.access.credentials import Identity
+from impl.access.errors import InvalidAccessKeyId
+from impl.access.iam.directory import Directory
 from impl.admin.rate_limits import RateLimit, RateLimiter
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import OfNode, Relay
 from impl.api.node_face import ObjectNode
 from impl.doors import Clock
-from impl.errors import AmberioError, Conflict, RateLimited, TooLarge
+from impl.errors import AmberioError, Conflict, NeverWritten, RateLimited, TooLarge
 from impl.model import CONTROL_START, INLINE_BODY_BYTES_MAX, Head
 from impl.protocol.change import Condition
 
@@ -40,8 +43,9 @@ class NewRateLimit(RateLimit, frozen=True, kw_only=True):
 class LimitsAdmin(Collector):
     """Keeps this node's limiter up to date, and applies it."""
 
-    def __init__(self, node: ObjectNode, relay: Relay, clock: Clock) -> None:
+    def __init__(self, node: ObjectNode, directory: Directory, relay: Relay, clock: Clock) -> None:
         self._node = node
+        self._directory = directory
         self._relay = relay
         self._clock = clock
         self.limiter = RateLimiter()
@@ -75,6 +79,8 @@ class LimitsAdmin(Collector):
     async def put(self, asked: NewRateLimit) -> dict[str, RateLimit]:
         """Replace the rate limit of a key or an account; without any rate, remove it."""
         limit = RateLimit(requests_per_s=asked.requests_per_s, bytes_per_s=asked.bytes_per_s)
+        if limit != RateLimit():
+            await self._require(asked.subject)
         for _ in range(TRIES_MAX):
             head = await self._node.head(REGISTER)
             changed = _limits_in(head) | {asked.subject: limit}
@@ -101,6 +107,15 @@ class LimitsAdmin(Collector):
         """End a read in the background."""
         if self._task is not None:
             self._task.cancel()
+
+    async def _require(self, subject: str) -> None:
+        """Raises NeverWritten for a subject that no request can have: its limit would silently have no effect."""
+        if self._directory.ring.keys.has_account(subject) or await self._directory.account(account_id(subject)):
+            return
+        try:
+            await self._directory.credential(subject)
+        except InvalidAccessKeyId:
+            raise NeverWritten(f"{subject} is neither an account nor an active key; for a user, name its key") from None
 
     async def _refresh(self) -> None:
         rest_s = RETRY_S
