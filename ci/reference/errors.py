@@ -57,6 +57,7 @@ _EXIT: Final = """
 ## Exit codes
 
 Whatever ends with 2 says on standard error what was wrong, and what to do. That includes wrong arguments.
+The row `amberio` is for all commands that [administer a cluster](admin.md).
 """
 
 
@@ -102,7 +103,7 @@ def _of_commands() -> Iterator[Sequence[str]]:
     programs: Mapping[str, Mapping[str, Sequence[str]]] = {
         PROGRAM: command_line.EXIT_CODES,
         "python -m impl.volumes": {"": volumes.EXIT_CODES},
-        "amberio": {"COMMAND (all others)": cli.EXIT_CODES},
+        "amberio": {"": cli.EXIT_CODES},
         "checker": checker.exit_codes.EXIT_CODES,
         "tracegen": tracegen.exit_codes.EXIT_CODES,
     }

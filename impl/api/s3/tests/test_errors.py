@@ -104,5 +104,6 @@ S3_CODES = {kind.code for kind in S3} | {
     "RequestHeaderSectionTooLarge",
     "InsufficientStorage",
     "NotArchived",
+    "QuotaExceeded",
     "KMS.NotFoundException",  # S3 has no archive behind it that could refuse an object
 }
