@@ -297,7 +297,7 @@ ROWS: Final = (
         "PostObject",
         "POST bucket",
         lambda on: on.posts.post,
-        f"body {_STORED}",
+        f"body x-amz-checksum-algorithm {_STORED}",
         refuses=(EVENT_HOLDS,),
         needs="s3:PutObject",
     ),

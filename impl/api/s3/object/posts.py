@@ -9,9 +9,10 @@ from impl.api.s3.call import Call, xml_answer
 from impl.api.s3.object.object_keys import encryption_headers
 from impl.api.s3.object.objects import Objects
 from impl.api.s3.wire import metadata, shapes, xml
-from impl.api.s3.wire.checksums import Algorithm
+from impl.api.s3.wire.checksums import Algorithm, algorithm_named
 from impl.protocol.change import NO_CONDITION
 
+_ALGORITHM: Final = "x-amz-checksum-algorithm"
 _STATUSES: Final = {"200": 200, "201": 201}
 _NO_CONTENT: Final = 204
 _SEE_OTHER: Final = 303
@@ -25,7 +26,7 @@ class Posts:
 
     async def post(self, call: Call) -> Answer:
         """Store the form's file, and answer as the form asks: with a status, a document or a redirect."""
-        body = call.body(Algorithm.CRC64NVME)
+        body = call.body(algorithm_named(_ALGORITHM, call.headers.get(_ALGORITHM, Algorithm.CRC64NVME)))
         attributes = metadata.of_request(call.headers, call.acl)
         call = await self._objects.keys.for_write(call)
         stored = await self._objects.stored(call, body)
