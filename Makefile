@@ -70,10 +70,10 @@ weaken: .venv/.ready  ## weaken each condition of the spec in turn: a trace or a
 	$(BIN)/checker weaken runs/corpus --jobs $(JOBS)
 
 clients: .venv/.ready  ## S3 clients (CLIENT=boto3: one): 2,000 files, 1 GiB; one node, and three with one killed
-	CLIENT_JOBS=full $(BIN)/pytest -s integration/test_clients_$(CLIENT).py
+	CLIENT_JOBS=full $(BIN)/pytest -m clients -s integration/test_clients_$(CLIENT).py
 
 engines: .venv/.ready  ## engines that live on S3 (SlateDB, Icechunk, delta-rs, Lance, Databend), with large jobs
-	CLIENT_JOBS=full $(BIN)/pytest -s integration/test_engines.py
+	CLIENT_JOBS=full $(BIN)/pytest -m clients -s integration/test_engines.py
 
 bench: .venv/.ready  ## print the figures: checker, server, growth (installs nothing; wants wrk)
 	$(BIN)/python -m ci.bench
