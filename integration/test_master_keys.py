@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import boto3
 import pytest
 import urllib3
 
@@ -75,6 +76,14 @@ def test_after_a_rotation_beside_writes_and_a_kill_nothing_needs_the_old_key(tmp
 
         s3.create_bucket(Bucket="secrets", ObjectLockEnabledForBucket=True)
         write(24)
+        iam = boto3.client(
+            "iam",
+            "us-east-1",
+            endpoint_url=s3.meta.endpoint_url,
+            aws_access_key_id="AKIAROOT",
+            aws_secret_access_key="AKIAROOT-secret",
+        )
+        user = iam.create_access_key(UserName=iam.create_user(UserName="ann")["User"]["UserName"])["AccessKey"]
         hidden = at("hidden") | {"VersionId": upload(s3, at("hidden"), "sse-s3", {1: b"below a marker"})["VersionId"]}
         s3.delete_object(**at("hidden"))
         begun = at("upload") | {
@@ -98,6 +107,8 @@ def test_after_a_rotation_beside_writes_and_a_kill_nothing_needs_the_old_key(tmp
             assert read(s3, version, mode, IfMatch=etag) == body
         assert read(s3, hidden, "sse-s3") == b"below a marker"
         s3.upload_part(**begun, PartNumber=1, Body=b"")
+        nodes.reload("n3", NEW)  # which has never read the account
+        assert nodes.client("n3", user["AccessKeyId"], user["SecretAccessKey"]).list_buckets()["Buckets"] == []
 
 
 def test_a_wrong_key_is_noticed_at_the_start_and_a_lost_one_can_be_abandoned(tmp_path: Path) -> None:

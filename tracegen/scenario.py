@@ -150,6 +150,8 @@ class Workload:
 
     api: str = "native"
     versioning: str = "off"
+    encryption: str = "off"
+    """The default of the bucket: off, or AES256."""
     clients_per_node: int = 3
     loop: str = "closed"
     rate_per_s: float = 200.0
@@ -372,7 +374,7 @@ def _cluster(reader: TableReader) -> ClusterShape:
     return shape
 
 
-OF_LISTED: Final = ("api", "versioning", "deadline_s", "patience_s", "settings_every_s")
+OF_LISTED: Final = ("api", "versioning", "encryption", "deadline_s", "patience_s", "settings_every_s")
 """The fields of a workload that count beside listed operations."""
 _BUCKET: Final = re.compile("[a-z0-9][a-z0-9-]{1,61}[a-z0-9]")
 
@@ -387,11 +389,12 @@ def _workload(reader: TableReader, *, is_listed: bool) -> Workload:
     if hot_keys > keys:
         reader.fault("hot_keys", f"is {hot_keys}", f"there are {keys} keys: use 0 to {keys}")
     api = reader.choice("api", usual.api, APIS)
-    if api != "s3" and reader.has("versioning"):
-        reader.fault("versioning", f"does nothing for {api}", 'leave it out; it is for api = "s3"')
+    for key in filter(reader.has, () if api == "s3" else ("versioning", "encryption")):
+        reader.fault(key, f"does nothing for {api}", 'leave it out; it is for api = "s3"')
     workload = Workload(
         api=api,
         versioning=reader.choice("versioning", usual.versioning, VERSIONING),
+        encryption=reader.choice("encryption", usual.encryption, ("off", "AES256")),
         clients_per_node=reader.integer("clients_per_node", usual.clients_per_node, 1, 64),
         loop=reader.choice("loop", usual.loop, ("closed", "open")),
         rate_per_s=reader.number("rate_per_s", usual.rate_per_s, 0.1, 100_000),

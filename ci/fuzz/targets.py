@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from ci.fuzz import rules
+from ci.fuzz import encryption_and_queries, rules
 from impl.access import policy
 from impl.access.auth import Payload, PayloadKind
 from impl.access.iam.account import Account
@@ -329,6 +329,9 @@ TARGETS: Final = (
     Target("query", _query, _QUERIES),
     Target("rules", rules.read, rules.SEEDS),
     Target("form", _form, _of_forms()),
+    Target("encryption", encryption_and_queries.encryption, encryption_and_queries.OF_ENCRYPTION),
+    Target("website", encryption_and_queries.website, encryption_and_queries.OF_WEBSITES),
+    Target("select", encryption_and_queries.query, encryption_and_queries.OF_QUERIES),
     Target("policy", _policy, _of_policies()),
     Target("iam", _iam_call, _of_iam_calls()),
 )

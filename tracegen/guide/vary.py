@@ -86,7 +86,7 @@ def only_some_kinds(chance: random.Random, scenario: Scenario, other: Scenario) 
 def load_of_the_other(chance: random.Random, scenario: Scenario, other: Scenario) -> Scenario:
     """Keep the cluster and faults, and take the other scenario's operations."""
     load = other.workload
-    return _loaded(scenario, api=load.api, versioning=load.versioning, mix=load.mix)
+    return _loaded(scenario, api=load.api, versioning=load.versioning, encryption=load.encryption, mix=load.mix)
 
 
 def other_pace(chance: random.Random, scenario: Scenario, other: Scenario) -> Scenario:

@@ -73,7 +73,10 @@ def recorded(places: RunPlaces) -> Scenario:
         group="recorded",
         duration_s=max((scenario.duration_s, *(each.at_s for each in listed), *(fault.ends_s for fault in faults))),
         workload=Workload(
-            api=scenario.workload.api, versioning=scenario.workload.versioning, deadline_s=scenario.workload.deadline_s
+            api=scenario.workload.api,
+            versioning=scenario.workload.versioning,
+            encryption=scenario.workload.encryption,
+            deadline_s=scenario.workload.deadline_s,
         ),
         faults=faults,
         operations=listed,

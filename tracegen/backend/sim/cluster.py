@@ -3,6 +3,7 @@
 import asyncio
 import contextvars
 import functools
+import hashlib
 import random
 import signal
 from collections.abc import Sequence
@@ -203,9 +204,15 @@ class SimCluster:
         late_s = draw.uniform(0, LATE_S_MAX) if draw.random() < LATE_SHARE else 0.0
         return late_s if owner is None else late_s + self._disks[owner.name].syncs_took_s()
 
-    def acknowledged(self, target: str, body: bytes) -> None:
-        """A write has been acknowledged to a client: check that its body is stored."""
-        if len(body) > INLINE_BODY_BYTES_MAX:
+    def acknowledged(self, target: str, body: bytes, *, is_encrypted: bool) -> None:
+        """A write has been acknowledged to a client: check that its body is stored.
+
+        The digests of an encrypted one are not known here; but that of its plaintext must be on no disk.
+        """
+        if is_encrypted:
+            if any(disk.is_durable(hashlib.sha256(body).hexdigest()) for disk in self._disks.values()):
+                self._problems.append(f"the write of {target} is said to be encrypted, but a disk has its plaintext")
+        elif len(body) > INLINE_BODY_BYTES_MAX:
             had_part = self._bucket.had_part if self._bucket is not None else lambda _: False
             self._problems += unstored(self._disks, target, body, self._table.write_quorum, had_part)
 

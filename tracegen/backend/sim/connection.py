@@ -49,7 +49,7 @@ class SimConnection:
         answered = await asked
         late.cancel()
         if method == "PUT" and body is not None and isinstance(answered, tuple) and answered[0].status in STORED:
-            cluster.acknowledged(target, body)
+            cluster.acknowledged(target, body, is_encrypted="x-amz-server-side-encryption" in dict(answered[0].headers))
         latency_s = cluster.client_latency_s()
         if answered is LATE or cluster.loop.time() + latency_s > end_s:
             raise Lost(f"{name} did not answer within {deadline_s:g} s")

@@ -54,5 +54,5 @@ def api_of(scenario: Scenario) -> Api:
             raise HarnessError(f"{scenario.name} needs {error.name}; pip install 'amberio[grpc]'") from None
         return Mixed(scenario.bucket)
     if scenario.workload.api == "s3":
-        return S3(scenario.bucket, scenario.workload.versioning)
+        return S3(scenario.bucket, scenario.workload.versioning, scenario.workload.encryption)
     return Native()

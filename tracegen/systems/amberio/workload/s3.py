@@ -39,6 +39,10 @@ TRY_AGAIN_S: Final = 0.1
 TAG_CHARACTERS: Final = 24
 DELIMITER: Final = "1"
 """Some of the keys contain it, at different positions."""
+_BY_DEFAULT: Final = (
+    "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>{}</SSEAlgorithm>"
+    "</ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>"
+)
 _NAMESPACE: Final = "{http://s3.amazonaws.com/doc/2006-03-01/}"
 
 
@@ -47,7 +51,8 @@ class S3:
 
     is_id_traced = False
 
-    def __init__(self, bucket: str, versioning: str) -> None:
+    def __init__(self, bucket: str, versioning: str, encryption: str = "off") -> None:
+        self._encryption = None if encryption == "off" else encryption
         self._bucket = bucket
         self._versioning = versioning
         self._sizes = Sizes()
@@ -88,6 +93,9 @@ class S3:
     async def _make(self, connection: Connection, status: str | None) -> Answer:
         target = f"/{self._bucket}"
         answer = await connection.request("PUT", target, (), b"", BEGIN_S)
+        if self._encryption and answer.status in (200, 409):
+            document = _BY_DEFAULT.format(self._encryption)
+            answer = await connection.request("PUT", f"{target}?encryption", (), document.encode(), BEGIN_S)
         if status is None or answer.status not in (200, 409):
             return answer
         document = f"<VersioningConfiguration><Status>{status}</Status></VersioningConfiguration>"
@@ -168,6 +176,8 @@ class S3:
         if found is not None:
             if answer.status not in (200, 206):
                 return replace(found, version=_version(answer))
+            if self._encryption and header(answer, b"x-amz-server-side-encryption") != self._encryption:
+                return unexpected(answer, "the object is not encrypted, though its bucket asks for that")
             note = header(answer, NOTE.encode()) or ""
             if wrong := other_type(answer, note):
                 return unexpected(answer, wrong)

@@ -1,0 +1,86 @@
+"""What the targets for encryption, websites and S3 Select do with their input, and their seeds."""
+
+import io
+from contextlib import suppress
+from itertools import islice
+from typing import Final
+
+from impl.api.encryption import frames
+from impl.api.encryption.envelope import Envelope, Method, envelope_of
+from impl.api.encryption.service import key_name
+from impl.api.s3.select import child
+from impl.api.s3.select.request import Job, SelectObjectContentRequest
+from impl.api.s3.wire import properties, sse, xml_structs
+from impl.api.s3.wire.errors import InvalidQuery
+from impl.errors import BadSeal, KeyUnavailable
+from impl.keys.master import configured
+from impl.keys.settings import DEFAULT_KEY, EncryptionSettings
+from impl.model import ENVELOPE
+from impl.rules.website import Page
+
+_KEYS: Final = configured(EncryptionSettings(), "a secret")
+_ENVELOPE: Final = Envelope(Method("AES256"), _KEYS.current[DEFAULT_KEY].seal(b"k", ""), (frames.Run(1, 2, 70_000),))
+_QUERY: Final = (
+    b"<SelectObjectContentRequest><Expression>SELECT * FROM S3Object</Expression><ExpressionType>SQL</ExpressionType>"
+    b"<InputSerialization>%s</InputSerialization><OutputSerialization><CSV/></OutputSerialization>%s"
+    b"</SelectObjectContentRequest>"
+)
+_OF_CSV: Final = _QUERY % (b"<CSV><FileHeaderInfo>USE</FileHeaderInfo></CSV>", b"<ScanRange><End>99</End></ScanRange>")
+
+OF_ENCRYPTION: Final = (
+    b"aws:kms\narn:aws:kms:r:1:key/name\neyJhIjoiYiJ9\ntrue",
+    b"\n\n\n\nAES256\n" + b"A" * 43 + b"=\ncLyPS3KoaSFGi/joRB3OUQ==",
+    dict(_ENVELOPE.attributes)[ENVELOPE].encode(),
+    b"<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>aws:kms</SSEAlgorithm>"
+    b"<KMSMasterKeyID>alias/a-key</KMSMasterKeyID></ApplyServerSideEncryptionByDefault>"
+    b"<BucketKeyEnabled>true</BucketKeyEnabled></Rule></ServerSideEncryptionConfiguration>",
+)
+OF_WEBSITES: Final = (
+    b"<WebsiteConfiguration><IndexDocument><Suffix>index.html</Suffix></IndexDocument><RoutingRules><RoutingRule>"
+    b"<Condition><KeyPrefixEquals>docs/</KeyPrefixEquals></Condition><Redirect><HostName>example.org</HostName>"
+    b"<ReplaceKeyPrefixWith>documents/</ReplaceKeyPrefixWith></Redirect></RoutingRule></RoutingRules>"
+    b"</WebsiteConfiguration>\0docs/a page.html",
+)
+OF_QUERIES: Final = (
+    _OF_CSV + b"\0a,b\n1,2\n",
+    b'SELECT COUNT(*), SUM(CAST(s.a AS INT) % 2) FROM S3Object s WHERE _2 IN (1, 2) LIMIT 3\0a,b\n1,"2"\n',
+    b"SELECT TRIM(a), SUBSTRING(b, 1, 2) c FROM S3Object WHERE a NOT LIKE '!%' ESCAPE '!' OR b IS NULL\0a,b\nx,y",
+    b'SELECT r.*, CASE r.b[0] WHEN 1 THEN -1.5 END FROM S3Object[*].a[*] r\0{"a": [{"b": [1, null]}]}',
+)
+
+
+def encryption(fuzzed: bytes) -> None:
+    """A bucket's default, an envelope from an archive, or the values of the headers, one a line."""
+    text = fuzzed.decode("latin-1")
+    if text.startswith("<"):
+        rule = properties.read_encryption(fuzzed)
+        assert properties.read_encryption(properties.write_encryption(rule)) == rule
+    elif text.startswith("{"):
+        with suppress(BadSeal, KeyUnavailable):
+            envelope = envelope_of(((ENVELOPE, text),))
+            assert envelope is not None
+            list(islice(frames.covering(envelope.layout, 1, envelope.size_bytes), 9))
+            assert _KEYS.open(envelope.wrapped_key, "") == b"k"
+    else:
+        headers = {name: value for name, value in zip(sse.OF_WRITES, text.split("\n"), strict=False) if value}
+        sse.customer_key(headers, sse.CUSTOMER)
+        if (method := sse.method(headers, None)) is not None:
+            assert not set(key_name(method.key_id)) & set("/.?#%"), "it becomes part of a URL of Vault"
+
+
+def website(fuzzed: bytes) -> None:
+    """A configuration, NUL, and a key."""
+    document, _, key = fuzzed.partition(b"\0")
+    if found := properties.read_website(document).redirect(Page("http", "host", key.decode("latin-1")), None):
+        assert found[1].isascii() and found[1].isprintable(), "it becomes a header"
+
+
+def query(fuzzed: bytes) -> None:
+    """A request or only its SQL, NUL, and an object."""
+    asked, _, body = fuzzed.partition(b"\0")
+    usual = _QUERY % (b"<JSON/>", b"") if body.startswith(b"{") else _OF_CSV
+    request = xml_structs.read(asked if asked.startswith(b"<") else usual, SelectObjectContentRequest)
+    if not asked.startswith(b"<"):
+        request.expression = asked.decode("latin-1")
+    if fault := child.run(Job(request, len(body)), io.BytesIO(body))[0].fault:
+        raise InvalidQuery(fault)

@@ -1,0 +1,120 @@
+"""The races of a rotation, each at the worst moment. They are the twins of the spec KeyRotation, in the real code."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+import pytest
+
+from impl.api.encryption import rotation
+from impl.api.encryption.envelope import Method
+from impl.api.encryption.service import WHOLE, Encryption
+from impl.api.http.body import WholeBody
+from impl.api.tests.double import NodeDouble, Written
+from impl.doors import RealClock, RealRandom
+from impl.errors import KeyUnavailable, NoQuorum
+from impl.keys.tests.rig import keys_of
+from impl.protocol.change import NO_CONDITION
+
+Step = Callable[[], Awaitable[object]]
+
+
+class Rig(NodeDouble, RealClock):
+    """A node with the key `old`. It runs one of `before_amend` before each amend, and `in_grace` while it sleeps."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.before_amend: list[Step] = []
+        self.in_grace: list[Step] = []
+        keys = keys_of(self, "old")
+        self.encryption, self.rotation = Encryption(self, keys, RealRandom()), rotation.Rotation(self, keys, self, 1)
+
+    async def amend(self, path: str, **rest: Any) -> Written:
+        if self.before_amend:
+            await self.before_amend.pop()()
+        return await super().amend(path, **rest)
+
+    async def sleep(self, seconds: float) -> None:
+        while self.in_grace:
+            await self.in_grace.pop()()
+
+    async def sealed(self, path: str, body: bytes, while_uploading: Step | None = None) -> Step:
+        """Upload and seal an object; the result writes its head."""
+        key = await self.encryption.new_key(Method("AES256"))
+        stored = await self.encryption.store(path, WholeBody(body), key, 1000)
+        if while_uploading is not None:
+            await while_uploading()
+        sealed = await self.encryption.attributes(key.envelope, [(WHOLE, len(body))])
+        return lambda: self.write(
+            path, stored, condition=NO_CONDITION, write_id=None, content_type="", attributes=sealed
+        )
+
+    async def upload(self, path: str, body: bytes, while_uploading: Step | None = None) -> None:
+        await (await self.sealed(path, body, while_uploading))()
+
+    async def begin(self, *secrets: str) -> None:
+        self.rotation.take_over(keys_of(self, *secrets).keys)
+        await self.rotation.begin()
+
+    async def rotate(self) -> None:
+        await self.begin("new", "old")
+        await self.rotation.look()
+
+    def read(self, path: str, secret: str = "new") -> bytes:
+        """Read an object with one key alone, which the canary must find sufficient."""
+        keys, head = keys_of(self, secret), self.heads[path]
+        keys.require(asyncio.run(keys.canary()))
+        content = asyncio.run(Encryption(self, keys, RealRandom()).content(path, head))
+        return asyncio.run(content.read(0, head.size_bytes))
+
+
+@pytest.fixture
+def rig(monkeypatch: pytest.MonkeyPatch) -> Rig:
+    monkeypatch.setattr(rotation, "PAGE", 1)
+    made = Rig()
+    asyncio.run(made.upload("a", b"first"))
+    return made
+
+
+def test_an_object_that_is_overwritten_meanwhile_keeps_its_new_data_key(rig: Rig) -> None:
+    rig.before_amend.append(lambda: rig.upload("a", b"other"))
+    asyncio.run(rig.rotate())
+    assert rig.read("a") == b"other"
+
+
+def test_a_write_that_lands_during_the_grace_is_found(rig: Rig) -> None:
+    rig.in_grace.append(asyncio.run(rig.sealed("b", b"late")))
+    asyncio.run(rig.rotate())
+    assert rig.read("b") == b"late"
+
+
+def test_an_upload_may_outlast_a_whole_rotation(rig: Rig) -> None:
+    asyncio.run(rig.upload("b", b"slow", rig.rotate))
+    assert rig.read("b") == b"slow"
+
+
+def test_a_node_with_the_old_order_of_keys_cannot_undo_it(rig: Rig) -> None:
+    asyncio.run(rig.rotate())
+    for step in (rig.begin("old", "new"), rig.upload("b", b"")):
+        with pytest.raises(KeyUnavailable, match="retired"):
+            asyncio.run(step)
+
+
+def test_a_pass_retires_only_the_keys_that_it_looked_for(rig: Rig) -> None:
+    rig.before_amend.append(lambda: rig.begin("newest", "new", "old"))
+    asyncio.run(rig.rotate())
+    asyncio.run(rig.rotation.look())
+    assert rig.read("a", "newest") == b"first"
+
+
+def test_a_pass_that_fails_retires_nothing_and_is_resumed(rig: Rig) -> None:
+    async def fail() -> None:
+        raise NoQuorum("for now")
+
+    rig.before_amend.append(fail)
+    with pytest.raises(NoQuorum):
+        asyncio.run(rig.rotate())
+    with pytest.raises(KeyUnavailable, match="the cluster uses"):
+        rig.read("a")
+    asyncio.run(rig.rotation.look())
+    assert rig.read("a") == b"first"

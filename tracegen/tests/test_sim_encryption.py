@@ -1,0 +1,25 @@
+"""Encrypted objects under faults: the honest server passes, and each mutant of encryption is caught."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from tracegen.mutants import catalogue
+from tracegen.scenario import Scenario, find
+from tracegen.swarm.trial import try_seed
+
+pytestmark = pytest.mark.deep
+SCENARIO = find("s3-encrypted")
+SHORT = replace(SCENARIO, duration_s=1.5, faults=())
+
+
+@pytest.mark.parametrize("scenario", [SCENARIO, SHORT], ids=["faults", "short"])
+def test_the_honest_server_passes(scenario: Scenario, tmp_path: Path) -> None:
+    assert not try_seed(1, (), tmp_path, scenario=scenario).found
+
+
+@pytest.mark.parametrize("mutant", [name for name in catalogue.names() if name.startswith("sse-")])
+def test_a_mutant_is_caught(mutant: str, tmp_path: Path) -> None:
+    outcome = try_seed(1, (mutant,), tmp_path, scenario=SHORT)
+    assert set(outcome.by) & set(catalogue.find(mutant).caught_by) and not outcome.is_crash
