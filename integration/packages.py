@@ -27,14 +27,18 @@ def need(*commands: str) -> None:
         pytest.skip(reason)
 
 
-def from_conda_forge(command: str) -> str:
-    """The path of a program that Debian lacks. Installs it with micromamba, or skips the test."""
-    place = ROOT / ".venv-clients" / command
-    found = shutil.which(command) or shutil.which(place / "bin" / command)
+def from_conda_forge(command: str, package: str = "", pattern: str = "") -> str:
+    """The path of a program that Debian lacks. Installs it with micromamba, or skips the test.
+
+    By default, its `package` has its name, and the `pattern` of its file there is `bin/COMMAND`.
+    """
+    package, pattern = package or command, pattern or f"bin/{command}"
+    place = ROOT / ".venv-clients" / package
+    found = shutil.which(command) or next(place.glob(pattern), None)
     if found is None and shutil.which("micromamba"):
-        create = ["micromamba", "create", "--yes", "--prefix", str(place), "--channel", "conda-forge", command]
+        create = ["micromamba", "create", "--yes", "--prefix", str(place), "--channel", "conda-forge", package]
         subprocess.run(create, capture_output=True, timeout=INSTALL_S, check=False)
-        found = shutil.which(place / "bin" / command)
+        found = next(place.glob(pattern), None)
     if found is None:
         pytest.skip(f"{command} is not installed, and micromamba is missing or cannot install it")
     return str(found)

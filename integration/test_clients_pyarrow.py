@@ -11,6 +11,7 @@ from integration.clients import (
     Place,
     assert_same,
     bucket,  # noqa: F401
+    installed,
     large_there_and_back,
     library,
     on_one_node,
@@ -20,6 +21,9 @@ from integration.clients import (
     started,  # noqa: F401
     tree,
 )
+from integration.cluster import running
+from integration.encrypting import encrypt_by_default, selected
+from integration.s3_cluster import cluster
 
 pytestmark = pytest.mark.clients
 
@@ -61,3 +65,19 @@ def test_it_is_a_file_system(place: Place, bucket: str) -> None:
     assert seen["kinds"] == directories | {f"{deep}/a+b & größe": "File"}
     assert (seen["content_type"], seen["never"], seen["gone"]) == ("text/x-ours", "NotFound", "NotFound")
     assert (seen["left"], seen["moved"]) == ([deep], 4)
+
+
+def test_a_job_commits_as_with_hadoops_s3a_and_every_node_sees_each_step(place: Place, bucket: str) -> None:
+    encrypt_by_default(place.client(), bucket)
+    steps, part = library("pyarrow.commit_by_renames", urls=place.urls, bucket=bucket), "part-0.parquet"
+    assert steps == [[], [f"_temporary/0/attempt_1/{part}"], [part], ["_SUCCESS", part]]
+
+
+def test_a_node_that_has_pyarrow_runs_queries_of_parquet(tmp_path: Path) -> None:
+    (tmp_path / "pyarrow").symlink_to(next(installed().glob("libraries/lib/*/site-packages/pyarrow")))
+    nodes = cluster(tmp_path / "node", 1, environment={"PYTHONPATH": str(tmp_path)})
+    with running(nodes):
+        s3, sql = nodes.client(), "SELECT COUNT(*), MAX(s.square) FROM S3Object s WHERE s.number < 20000"
+        s3.create_bucket(Bucket="tables")
+        library("pyarrow.commit_by_renames", urls=[s3.meta.endpoint_url], bucket="tables")
+        assert selected(s3, sql, {"Parquet": {}}, Bucket="tables", Key="out/part-0.parquet")[0] == b"20000,399960001\n"

@@ -7,6 +7,7 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.dataset as ds
+import pyarrow.parquet as pq
 from job import KEY_ID, SECRET, answer, files, md5, pieces
 from pyarrow import fs
 
@@ -123,6 +124,31 @@ def file_system(url: str, bucket: str, other: str) -> dict[str, Any]:
         "moved": moved,
         "gone": there.get_file_info(other).type.name,
     }
+
+
+def commit_by_renames(urls: list[str], bucket: str) -> list[list[str]]:
+    """Hadoop's FileOutputCommitter: write in a task's directory, rename, clean up, and mark the success.
+
+    Returns the files that another node lists while the file is open, and at once after each later step.
+    """
+    writer, reader, task = client(urls[0]), client(urls[-1]), f"{bucket}/out/_temporary/0/attempt_1"
+
+    def seen() -> list[str]:
+        found = reader.get_file_info(fs.FileSelector(f"{bucket}/out", recursive=True))
+        return sorted(each.path.removeprefix(f"{bucket}/out/") for each in found if each.is_file)
+
+    writer.create_dir(task)
+    with writer.open_output_stream(f"{task}/part-0.parquet") as stream:
+        pq.write_table(table(30_000), stream, row_group_size=10_000)
+        steps = [seen()]
+    steps.append(seen())
+    writer.move(f"{task}/part-0.parquet", f"{bucket}/out/part-0.parquet")
+    steps.append(seen())
+    writer.delete_dir(f"{bucket}/out/_temporary")
+    writer.open_output_stream(f"{bucket}/out/_SUCCESS").close()
+    assert reader.get_file_info(f"{bucket}/out/_temporary").type == fs.FileType.NotFound
+    assert pq.read_table(f"{bucket}/out", filesystem=reader).equals(table(30_000))
+    return [*steps, seen()]
 
 
 if __name__ == "__main__":

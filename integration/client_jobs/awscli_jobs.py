@@ -1,0 +1,23 @@
+"""Runs `aws` once for each line of input, a JSON list of arguments, in one process: starting it takes half a second.
+
+For each it prints a line of JSON: the exit code, the output and the errors.
+"""
+
+import io
+import json
+import sys
+from contextlib import redirect_stderr, redirect_stdout
+
+from awscli.clidriver import create_clidriver
+
+if __name__ == "__main__":
+    loader = create_clidriver().session.get_component("data_loader")
+    for line in sys.stdin:
+        driver = create_clidriver()
+        driver.session.register_component("data_loader", loader)
+        with redirect_stdout(io.StringIO()) as out, redirect_stderr(io.StringIO()) as err:
+            try:
+                code = driver.main(json.loads(line))
+            except SystemExit as ended:
+                code = ended.code
+        print(json.dumps([code, out.getvalue(), err.getvalue()]), flush=True)

@@ -1,0 +1,91 @@
+"""Buckets that encrypt, mounted by s3fs-fuse and by rclone, and used by plain file operations."""
+
+import os
+import subprocess
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from integration.clients import (
+    SIZES,
+    Place,
+    assert_same,
+    digests,
+    keys_of,
+    large_file,
+    md5s_of,
+    on_three_nodes,
+    plant,
+    spans,
+    tool,
+    tree,
+)
+from integration.clients import bucket as bucket
+from integration.clients import place as place
+from integration.clients import started as started
+from integration.cluster import wait_until
+from integration.encrypting import encrypt_by_default
+from integration.packages import need
+from integration.test_clients_rclone import environment as of_rclone
+
+pytestmark = [
+    pytest.mark.clients,
+    pytest.mark.skipif(not os.access("/dev/fuse", os.W_OK), reason="there is no /dev/fuse to mount with"),
+]
+
+
+@contextmanager
+def mounted(client: str, url: str, bucket: str, home: Path) -> Iterator[Path]:
+    """A new mount, with empty caches."""
+    need("s3fs", "fusermount3=fuse3")
+    (point := home / "mount").mkdir(parents=True)
+    command = ["s3fs", bucket, str(point), "-f", "-o", f"url={url},use_path_request_style,multipart_size=5"]
+    if client == "rclone":
+        command = [tool("rclone"), "mount", f"s3:{bucket}", str(point), "--vfs-cache-mode=writes", "--vfs-write-back=0"]
+        command += ["--buffer-size=0", "--vfs-read-chunk-size=256K"]
+    environment = keys_of(HOME=str(home), PATH=os.environ["PATH"]) | of_rclone(url)
+    with (home / "log").open("wb") as log, subprocess.Popen(command, env=environment, stdout=log, stderr=log) as daemon:
+        try:
+            wait_until(lambda: daemon.poll() is not None or point.is_mount())
+            if "not permitted" in (home / "log").read_text():
+                pytest.skip("this user may not mount")
+            assert point.is_mount(), (home / "log").read_text()
+            yield point
+        finally:
+            subprocess.run(["fusermount3", "-uz", point], check=False)
+            daemon.kill()
+
+
+def work_in(root: Path) -> None:
+    """Create, append, overwrite in place, rename and delete. Truncating zeroes a file in s3fs 1.90, with moto too."""
+    plant(root / "tree", SIZES.files // 3)
+    large_file(root / "large", SIZES.large_bytes)
+    with (root / "large").open("r+b") as file:
+        file.seek(SIZES.large_bytes // 2)
+        file.write(b"in place")
+    for name in ("log", "log", "gone"):
+        with (root / name).open("ab") as file:
+            file.write(b"a line\n")
+    (root / "gone").unlink()
+    (root / "tree").rename(root / "moved")
+
+
+@on_three_nodes
+@pytest.mark.parametrize("client", ["s3fs", "rclone"])
+def test_a_mount_behaves_like_a_local_directory(client: str, place: Place, bucket: str, tmp_path: Path) -> None:
+    encrypt_by_default(place.client(), bucket)
+    work_in(local := tmp_path / "local")
+    with (
+        place.midway(bucket, ["large"], SIZES.large_bytes // 2) as url,
+        mounted(client, url, bucket, tmp_path / "writer") as point,
+    ):
+        work_in(point)
+    assert_same({key: md5 for key, md5 in digests(place.client(), bucket).items() if key[-1] != "/"}, tree(local))
+    with mounted(client, place.urls[-1], bucket, tmp_path / "reader") as point, ThreadPoolExecutor(4) as readers:
+        pieces = spans(SIZES.large_bytes, SIZES.reads)  # as goofys: many ranges at once, most of them abandoned early
+        found = readers.map(lambda piece: md5s_of(point / "large", [piece])[0], pieces)
+        assert list(found) == md5s_of(local / "large", pieces)
+        assert_same(tree(point / "moved"), tree(local / "moved"))

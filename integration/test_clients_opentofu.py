@@ -1,0 +1,35 @@
+"""OpenTofu with Terraform's AWS provider creates, reads, updates and destroys every property of a bucket."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from integration.bucket_properties import node_with_targets
+from integration.clients import FULL, ROOT, SIZES, keys_of, run
+from integration.cluster import running
+from integration.packages import from_conda_forge
+
+PROVIDER = "terraform-provider-aws"
+
+
+@pytest.mark.clients
+@pytest.mark.skipif(
+    SIZES is not FULL, reason="the provider has 1.3 GB, and waits minutes: make clients CLIENT=opentofu"
+)
+def test_no_plan_finds_anything_to_change_after_it_was_applied(tmp_path: Path) -> None:
+    tofu, provider = (
+        from_conda_forge("tofu", "opentofu"),
+        from_conda_forge(PROVIDER, pattern=f"plugins/**/{PROVIDER}_*"),
+    )
+    local = f'provider_installation {{ dev_overrides {{ "hashicorp/aws" = "{Path(provider).parent}" }} }}'
+    (tmp_path / ".tofurc").write_text(local)
+    shutil.copy(ROOT / "integration/client_jobs/bucket.tf", tmp_path)
+    nodes = node_with_targets(tmp_path)
+    with running(nodes):
+        s3 = nodes.client()
+        environment = keys_of(AWS_ENDPOINT_URL=s3.meta.endpoint_url, HOME=str(tmp_path), AWS_MAX_ATTEMPTS="2")
+        for command, revision in (("apply", 1), ("plan", 1), ("apply", 2), ("plan", 2), ("destroy", 2)):
+            option = "-detailed-exitcode" if command == "plan" else "-auto-approve"
+            run(tofu, command, option, "-no-color", f"-var=revision={revision}", env=environment, cwd=tmp_path)
+        assert s3.list_buckets()["Buckets"] == []
