@@ -207,7 +207,8 @@ class _Run:
             with self._stage("convergence"):
                 self._notify("waiting until all replicas hold the same")
                 self._problems += await await_convergence(held, flush_traces)
-                if not self._scenario.archive.evict_above_bytes:
+                is_plain = self._scenario.workload.encryption == "off"  # or the digests of parts are unknown
+                if is_plain and not self._scenario.archive.evict_above_bytes:
                     self._problems += held.lacking(self._recorder.recorded(), places.disks)[:ACCUSATIONS_MAX]
         self._problems[:0] = self._cluster.unexpected_deaths()  # the cause comes before its effects
 
