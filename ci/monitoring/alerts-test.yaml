@@ -152,3 +152,10 @@ tests:
     promql_expr_test:
       - *quiet
       - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioSoakFailed"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'amberio_master_keys_missing', values: 0x59 1x60}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioMasterKeyMissing"}', value: 1}]}

@@ -158,6 +158,13 @@ groups:
           summary: "{{ $labels.instance }} has objects that are not in the archive."
           description: Its /_/api/v1/archive names them, with the reason (docs/archive.md).
 
+      - alert: AmberioMasterKeyMissing
+        expr: amberio_master_keys_missing > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} lacks a master key that the cluster uses."
+          description: Its log names the key. Add it to encryption.keys, and reload (docs/encryption.md).
+
       - alert: AmberioSoakFailed
         expr: tracegen_runs_total{result="failed"} > 0
         labels: {severity: warning}
