@@ -111,4 +111,7 @@ CanaryNamesEveryNeededKey ==
     \A p \in Path : stored[p] # Nothing => stored[p].key \in In("active") \cup In("retiring")
 
 EveryBodyHasItsDataKey == \A p \in Path : stored[p].dataKey = stored[p].body
+
+THEOREM NothingNeedsRetiredKeys == Spec => []CanaryNamesEveryNeededKey
+THEOREM ResealingKeepsEachBodyReadable == Spec => []EveryBodyHasItsDataKey
 =============================================================================

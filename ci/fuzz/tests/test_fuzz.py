@@ -10,15 +10,16 @@ from ci.fuzz.targets import TARGETS, Target
 from impl.errors import DiskFull, InvalidArgument
 
 INPUTS = 3000
+EACH = [pytest.param(each, id=each.name, marks=pytest.mark.deep if each.name == "select" else ()) for each in TARGETS]
 
 
-@pytest.mark.parametrize("target", TARGETS, ids=lambda target: target.name)
+@pytest.mark.parametrize("target", EACH)
 def test_no_input_makes_a_parser_do_anything_but_refuse(target: Target) -> None:
     fed = by_chance(target, target.seeds, INPUTS, seed=2)
     assert (fed.inputs, fed.crash) == (INPUTS, None)
 
 
-@pytest.mark.parametrize("target", TARGETS, ids=lambda target: target.name)
+@pytest.mark.parametrize("target", EACH)
 def test_some_inputs_are_understood_and_some_are_not(target: Target) -> None:
     fed = by_chance(target, target.seeds, INPUTS, seed=3)
     assert fed.understood is not None and 0 < fed.understood < INPUTS

@@ -19,24 +19,32 @@ from impl.protocol.change import NO_CONDITION
 Step = Callable[[], Awaitable[object]]
 
 
-class Rig(NodeDouble, RealClock):
-    """A node with the key `old`. It runs one of `before_amend` before each amend, and `in_grace` while it sleeps."""
+class Grace(RealClock):
+    """Runs its steps instead of sleeping."""
+
+    def __init__(self) -> None:
+        self.steps: list[Step] = []
+
+    async def sleep(self, seconds: float) -> None:
+        while self.steps:
+            await self.steps.pop()()
+
+
+class Rig(NodeDouble):
+    """A node with the key `old`. It runs one of `before_amend` before each amend."""
 
     def __init__(self) -> None:
         super().__init__()
         self.before_amend: list[Step] = []
-        self.in_grace: list[Step] = []
+        self.grace = Grace()
         keys = keys_of(self, "old")
-        self.encryption, self.rotation = Encryption(self, keys, RealRandom()), rotation.Rotation(self, keys, self, 1)
+        self.encryption = Encryption(self, keys, RealRandom())
+        self.rotation = rotation.Rotation(self, keys, self.grace, 1)
 
     async def amend(self, path: str, **rest: Any) -> Written:
         if self.before_amend:
             await self.before_amend.pop()()
         return await super().amend(path, **rest)
-
-    async def sleep(self, seconds: float) -> None:
-        while self.in_grace:
-            await self.in_grace.pop()()
 
     async def sealed(self, path: str, body: bytes, while_uploading: Step | None = None) -> Step:
         """Upload and seal an object; the result writes its head."""
@@ -83,7 +91,7 @@ def test_an_object_that_is_overwritten_meanwhile_keeps_its_new_data_key(rig: Rig
 
 
 def test_a_write_that_lands_during_the_grace_is_found(rig: Rig) -> None:
-    rig.in_grace.append(asyncio.run(rig.sealed("b", b"late")))
+    rig.grace.steps.append(asyncio.run(rig.sealed("b", b"late")))
     asyncio.run(rig.rotate())
     assert rig.read("b") == b"late"
 
