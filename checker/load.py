@@ -331,7 +331,7 @@ class _Reader:
         add_source, source = traces.source.append, len(traces.files) - 1
         prefixes, pending, cause_first = self._prefixes, self._pending, traces.cause_first
         node, incarnation, seq = file.node, file.incarnation, file.count
-        numbers = self._numbers
+        numbers, ignored = self._numbers, len(traces.kinds) - len(self._manifest.kinds)  # these kinds come first
         for line in lines:
             seq += 1
             try:
@@ -344,7 +344,7 @@ class _Reader:
                     numbers[head.numbered_by] = head.number
                 kind = kind_numbers[head.event]
                 key = head.key
-                number = NO_KEY if key is None else key_numbers.get(key, NO_KEY)
+                number = NO_KEY if key is None or kind < ignored else key_numbers.get(key, NO_KEY)
                 if number == NO_KEY:
                     number = self._key(head)
                 for cause in head.cause:
@@ -375,8 +375,10 @@ class _Reader:
 
     def _key(self, head: _Head) -> int:
         traces = self._traces
+        if head.event in self._manifest.ignored:
+            return NO_KEY
         if self._manifest.split_by is None:
-            return NO_KEY if head.event in self._manifest.ignored else 0
+            return 0
         if head.event in traces.everywhere:
             if head.key is not None:
                 raise ValueError(
@@ -384,9 +386,7 @@ class _Reader:
                 )
             return EVERY_KEY
         if head.key is None:
-            if head.event not in self._manifest.ignored:
-                raise ValueError(f"the field {self._manifest.split_by!r} is missing, by which traces are split")
-            return NO_KEY
+            raise ValueError(f"the field {self._manifest.split_by!r} is missing, by which traces are split")
         self._key_numbers[head.key] = len(traces.keys)
         traces.keys.append(head.key)
         return len(traces.keys) - 1

@@ -7,7 +7,7 @@ import pytest
 
 from checker import manifest as manifests
 from checker.errors import CannotCheck
-from checker.load import Traces, load
+from checker.load import NO_KEY, Traces, load
 from checker.tests.conftest import LockRun
 
 
@@ -40,6 +40,15 @@ def test_every_line_becomes_an_event_with_its_own_fields_its_causes_and_its_plac
     assert event.id == "b.1.2"
     assert (event.key, event.cause, event.fields["held"]) == ("door", ("a.1.3",), False)
     assert (event.file, event.line) == (str(lock.file("b")), 2)
+
+
+@pytest.mark.parametrize("key", ["door", "another"])
+def test_an_ignored_event_belongs_to_no_behaviour_even_if_it_names_a_key(lock: LockRun, key: str) -> None:
+    lock.manifest.write_text('ignored = ["Note"]\n' + lock.manifest.read_text())
+    lock.add("b", "Note", key)
+    lock.write()
+    traces = read(lock)
+    assert (traces.keys, traces.key[-1]) == (["door"], NO_KEY)
 
 
 def test_a_garbled_line_is_named(lock: LockRun) -> None:
