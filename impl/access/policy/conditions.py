@@ -54,6 +54,8 @@ class Condition(msgspec.Struct, frozen=True, eq=False):
         if not given and self.if_exists:
             return True
         is_negated = self.operator in _NEGATED
+        if isinstance(found, str):
+            return self._matches(found, context) != is_negated
         needs_all = self.quantifier == _FOR_ALL if self.quantifier else is_negated
         return (all if needs_all else any)(self._matches(value, context) != is_negated for value in given)
 

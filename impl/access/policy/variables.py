@@ -5,6 +5,7 @@ A variable's value is always literal. Otherwise a client could put `*` into a ta
 
 import re
 from collections.abc import Iterable, Iterator
+from functools import lru_cache
 from typing import Final
 
 from impl.access.errors import InvalidRequest, MalformedPolicy
@@ -33,18 +34,24 @@ def expanded(texts: Iterable[str], context: Context, *, as_patterns: bool) -> It
 
     Patterns must then be matched against `literal` texts. Raises InvalidRequest if a result is too long to compare.
     """
-
-    def value_of(variable: re.Match[str]) -> str:
-        value = variable["escaped"] or context.get(variable["key"].strip().lower(), variable["default"])
-        if not isinstance(value, str):
-            raise KeyError(variable["key"])
-        return _bounded(literal(value) if as_patterns else value)
-
     for text in texts:
-        try:
-            yield _bounded(_VARIABLE.sub(value_of, text))
-        except KeyError:
-            continue
+        result, variables = _template(text)
+        for key, default, following in variables:
+            if not isinstance(value := context.get(key, default), str):
+                break
+            result = _bounded(result + (literal(value) if as_patterns else value) + following)
+        else:
+            yield result
+
+
+@lru_cache(maxsize=4096)
+def _template(text: str) -> tuple[str, tuple[tuple[str, str | None, str], ...]]:
+    """The start of a text, and each variable's key, default and following text. An escape is a default with no key."""
+    start, *rest = _VARIABLE.split(text)
+    found = (rest[at : at + 4] for at in range(0, len(rest), 4))
+    return start, tuple(
+        ((key or "").strip().lower(), escaped or default, after) for escaped, key, default, after in found
+    )
 
 
 def _bounded(text: str) -> str:
