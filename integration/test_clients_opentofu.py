@@ -1,4 +1,4 @@
-"""OpenTofu with Terraform's AWS provider creates, reads, updates and destroys every property of a bucket."""
+"""OpenTofu with Terraform's AWS provider creates, reads, updates and destroys every property of a bucket, and IAM."""
 
 import shutil
 from pathlib import Path
@@ -17,14 +17,15 @@ PROVIDER = "terraform-provider-aws"
 @pytest.mark.skipif(
     SIZES is not FULL, reason="the provider has 1.3 GB, and waits minutes: make clients CLIENT=opentofu"
 )
-def test_no_plan_finds_anything_to_change_after_it_was_applied(tmp_path: Path) -> None:
+@pytest.mark.parametrize("job", ["bucket", "iam"])
+def test_no_plan_finds_anything_to_change_after_it_was_applied(job: str, tmp_path: Path) -> None:
     tofu, provider = (
         from_conda_forge("tofu", "opentofu"),
         from_conda_forge(PROVIDER, pattern=f"plugins/**/{PROVIDER}_*"),
     )
     local = f'provider_installation {{ dev_overrides {{ "hashicorp/aws" = "{Path(provider).parent}" }} }}'
     (tmp_path / ".tofurc").write_text(local)
-    shutil.copy(ROOT / "integration/client_jobs/bucket.tf", tmp_path)
+    shutil.copy(ROOT / f"integration/client_jobs/{job}.tf", tmp_path)
     nodes = node_with_targets(tmp_path)
     with running(nodes):
         s3 = nodes.client()
