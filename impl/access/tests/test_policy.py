@@ -335,6 +335,7 @@ def test_all_conditions_must_hold_and_one_value_of_each() -> None:
 def test_a_context_fills_every_key_that_policies_may_name() -> None:
     everything = dict.fromkeys([key.rpartition(":")[2] for key in KEYS] + ["user-agent", "versionId"], "x")
     everything |= {f"x-amz-{name}": "x" for name in everything}
+    everything["x-amz-object-lock-retain-until-date"] = "2030-01-01T00:00:00Z"
     properties = RequestProperties(
         "192.0.2.1", True, 1767225600, everything, everything, auth_type="POST", copy_source="x"
     )
