@@ -1,7 +1,7 @@
 """History models: what clients' histories are judged against. A manifest's `history` names one.
 
-It is `generations`, a model of `checker.consistency`, or `FILE.py:FUNCTION`: a function from a `Recorded` run to a
-`Judgement`, which can compare the history with the traces.
+It is `generations`, `blocks`, a model of `checker.consistency`, or `FILE.py:FUNCTION`: a function from a `Recorded` run
+to a `Judgement`, which can compare the history with the traces.
 """
 
 import runpy
@@ -10,11 +10,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from checker import consistency, history
+from checker.consistency import blocks
 from checker.consistency.catalog import model_names
 from checker.errors import CannotCheck
 from checker.load import Traces
 from checker.manifest import Manifest
-from checker.operations import HISTORY, read_operations
+from checker.operations import HISTORY, read_history, read_operations
 from checker.run_file import RunFile, contradictions
 from checker.verdict import HistoryFault
 
@@ -64,6 +65,8 @@ def judge(name: str, recorded: Recorded) -> Judgement:
     """Judge a run by the model of this name. Raises CannotCheck if there is none, or if it fails."""
     if name == "generations":
         return generations(recorded)
+    if name == "blocks":
+        return Judgement(blocks.judge(read_history(recorded.directory, blocks.Request), blocks.OF_VOLUMES))
     if name in model_names():
         return black_box(name, recorded)
     if name.endswith(".py"):
