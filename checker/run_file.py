@@ -58,7 +58,7 @@ def manifest_of(run_dir: Path) -> Path:
     named = read_run_file(run_dir).manifest or manifests.find()
     is_in_run = Path("spec").absolute().is_relative_to(run_dir.resolve())
     for folder in (INSTALLED,) if is_in_run else (Path(), INSTALLED):
-        for known in folder.glob("spec/*.toml"):
+        for known in (*folder.glob("spec/*.toml"), *folder.glob("spec/*/manifest.toml")):
             if known.absolute() == (folder / named).absolute():
                 return known
     raise CannotCheck(

@@ -51,6 +51,7 @@ nav:
       - Serve Iceberg tables: iceberg.md
       - Serve block volumes: volumes.md
       - Test any S3 store: certificate.md
+      - Test any block device: block-devices.md
       - Test your own system: systems.md
       - Write traces: emitters.md
       - Gate merges: gating.md

@@ -299,5 +299,27 @@ MASTER_KEYS_MISSING: Final = Gauge(
 )
 RESEALED: Final = Counter("amberio_resealed", "Versions, uploads and accounts that key rotation has sealed anew.")
 
+# -- block volumes
+
+VOLUME_REQUEST_SECONDS: Final = Histogram(
+    "amberio_volume_request_seconds",
+    "Time of each successful request to a volume, with any wait for its limits.",
+    ("volume", "operation"),
+    bounds_s=(0.0001, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.1, 0.5, 2.5, 10.0),
+)
+VOLUME_BYTES: Final = Counter(
+    "amberio_volume_bytes", "Bytes read from and written to volumes.", ("volume", "operation")
+)
+VOLUME_ERRORS: Final = Counter("amberio_volume_errors", "Requests to a volume that failed.", ("volume",))
+VOLUME_THROTTLED_SECONDS: Final = Counter(
+    "amberio_volume_throttled_seconds", "Time during which a volume's limits held requests back.", ("volume",)
+)
+VOLUMES_ATTACHED: Final = Gauge("amberio_volumes_attached", "Volumes that this node writes to.")
+VOLUME_CACHE_BYTES: Final = Gauge("amberio_volume_cache_bytes", "Extents and maps of volumes in memory.")
+VOLUME_CACHE_READS: Final = Counter("amberio_volume_cache_reads", "Look-ups of extents: `hit` or `miss`.", ("result",))
+VOLUME_COLLECTED_BYTES: Final = Counter(
+    "amberio_volume_collected_bytes", "Unneeded extents and maps that were deleted."
+)
+
 FAMILIES: Final = tuple(family for family in vars().copy().values() if isinstance(family, Family))
 """All of them."""

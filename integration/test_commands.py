@@ -16,7 +16,6 @@ import pytest
 import typer
 
 import checker.cli
-import impl.volumes.command
 import tracegen.cli
 from impl.config.file import settings_of
 from impl.config.yaml_reader import read_yaml
@@ -33,7 +32,6 @@ OF_SERVER = re.compile(r"(?:start|join|drain|undrain|quickstart) .+")
 APPS = {
     "tracegen": tracegen.cli.app,
     "checker": checker.cli.app,
-    "python -m impl.volumes": impl.volumes.command.app,
 }
 TARGETS = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE))
 
@@ -112,7 +110,6 @@ def refusal(program: str, arguments: list[str]) -> str:
 def test_a_command_in_a_document_takes_these_arguments(document: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """In a sentence, a command may lack what it needs."""
     monkeypatch.setenv("AMBERIO_ENDPOINT", "http://127.0.0.1:8080")
-    monkeypatch.setenv("AMBERIO_VOLUMES", "volumes")
     text = document.read_text(encoding="utf-8")
     assert [(*call, why) for call in called(shown_in(text)) if (why := refusal(*call))] == []
     inline = [f"python -m impl.server {code}" if OF_SERVER.fullmatch(code) else code for code in INLINE.findall(text)]

@@ -154,11 +154,11 @@ def test_every_metric_is_a_row_of_the_table() -> None:
     assert offenders(others, ("prometheus_client.metrics_core",)) == []
 
 
-def test_volumes_are_a_client_of_any_store() -> None:
-    rest = [
-        f"impl.{path.stem}" for path in (ROOT / "impl").iterdir() if path.stem not in ("volumes", "errors", "__init__")
-    ]
-    assert offenders(sources("impl/volumes"), tuple(rest)) == []
+def test_volumes_know_only_their_store_and_their_protocols_do_not_know_each_other() -> None:
+    rooms = [f"impl.{path.name}" for path in (ROOT / "impl").iterdir() if path.is_dir() and path.name != "volumes"]
+    assert offenders(sources("impl/volumes"), (*rooms, "time", "random", "os")) == []
+    protocols = {f"impl.api.block.{name}" for name in ("nbd", "iscsi", "nvme")}
+    assert not any(offenders(sources(each.replace(".", "/")), tuple(protocols - {each})) for each in protocols)
 
 
 def test_storage_archive_and_cluster_do_not_know_each_other() -> None:

@@ -82,6 +82,7 @@ def test_every_query_of_a_dashboard_and_every_metric_of_an_alert_has_data(tmp_pa
         end_s = time.monotonic() + PATIENCE_S
         while empty and time.monotonic() < end_s:
             nodes.work()
+            nodes.use_a_volume()
             soak.count(Soaked(1, "soak-quiet", "accepted", "", 4.0))
             time.sleep(1)
             empty = {query for query in empty if not has_data(url, query)}

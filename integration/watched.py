@@ -1,5 +1,6 @@
 """A cluster with everything that has metrics, whose upkeep runs often, and a workload that touches most of it."""
 
+import json
 import os
 import time
 from collections.abc import Callable
@@ -11,6 +12,7 @@ from impl.tests.moved import moved
 from integration.grpc_client import PATIENCE_S, GrpcNodes, credentials
 
 PART_BYTES = 100_000
+ROOT_KEY = {"access_key_id": "AKIAROOT", "secret": "root-secret", "token": "root-token-0123456789", "root": True}
 
 
 @dataclass
@@ -33,7 +35,14 @@ class WatchedNodes(GrpcNodes):
         }
         often = ("every_s", "parts_every_s", "tombstones_every_s", "tombstone_grace_s")
         healing = dict.fromkeys(often, 0.5) | {"parts_grace_s": 3, "scrub_bytes_per_s": 4 * PART_BYTES}
-        return {**super().sections(), "archive": archive, "healing": healing}
+        sections, keys = super().sections(), self.root / "keys-with-root.yaml"
+        if not keys.exists():
+            keys.touch(0o600)
+            keys.write_text(
+                json.dumps({"keys": [*json.loads((self.root / "keys.yaml").read_bytes())["keys"], ROOT_KEY]})
+            )
+        sections["s3"]["credentials_file"] = str(keys)
+        return {**sections, "archive": archive, "healing": healing}
 
     def node_disks(self, node: str) -> list[dict[str, object]]:
         return [{"path": str(self.disk(node) / name)} for name in ("a", "b")]
@@ -45,6 +54,12 @@ class WatchedNodes(GrpcNodes):
         client.call("PutObject", "bucket/large", data=os.urandom(PART_BYTES))
         for method, key, expected in (("GET", "large", 200), ("GET", "missing", 404), ("POST", "new?uploads", 200)):
             assert self.ask("n2", method, f"/bucket/{key}", b"", keys).status == expected
+
+    def use_a_volume(self) -> None:
+        """Create a volume, unless it exists, and discard its sector."""
+        path, root = "/_admin/v1/volumes/disk", {"Authorization": f"Bearer {ROOT_KEY['token']}"}
+        self.ask("n1", "PUT", path, b'{"size_bytes": 512}', root)
+        assert self.ask("n1", "POST", f"{path}/delta", b'{"pieces": [{"start": 0, "end": 512}]}', root).status == 200
 
     def assert_moved(self, *families: Family, by: Callable[[], object] = lambda: None) -> None:
         """Repeat `by` until each family has had a value other than 0 on a running node."""

@@ -20,6 +20,7 @@ from tracegen import summary
 from tracegen.backend.choice import carry_out_on, check_backend
 from tracegen.backend.docker.command import clean_command
 from tracegen.behaviours import behaviours_command
+from tracegen.block.command import block_command
 from tracegen.certificate.command import s3_command
 from tracegen.checking import ACCEPTED, REFUSED, UNCHECKED, Checked, verify
 from tracegen.crash.command import crash_command
@@ -42,6 +43,7 @@ from tracegen.shrink.command import shrink_command
 from tracegen.soak.command import rejudge_command, replay_command, soak_command
 from tracegen.swarm.command import sim_command
 from tracegen.swarm.hunt_command import hunt_mutants
+from tracegen.swarm.volumes_command import volumes_command
 from tracegen.systems.command import new_system_command, system_command
 
 RUNS: Final = Path("runs")
@@ -213,6 +215,8 @@ def mutants(
 
 for name, command in (
     ("behaviours", behaviours_command),
+    ("block", block_command),
+    ("volumes", volumes_command),
     ("clean", clean_command),
     ("crash", crash_command),
     ("rejudge", rejudge_command),

@@ -68,6 +68,16 @@ EXIT_CODES: Final = {
         "one is (with --for: one that the application needs): the output has the requests that show it",
         "no verdict, as after an outage (with --for: a needed promise was not observable), or something is left behind",
     ),
+    "block": ExitCodes(
+        "no promise is broken",
+        "one is: the output has the requests that show it",
+        "no verdict: the device cannot be reached, written, or read back",
+    ),
+    "volumes": ExitCodes(
+        "nothing was found (with --mutant: some seed shows it)",
+        "something was found: the run is kept (with --mutant: no seed shows it)",
+        "could not be tried",
+    ),
     "system": ExitCodes(
         "accepted, and every kind of fault took effect",
         "refused: the output has the few operations, or the event, that show it",

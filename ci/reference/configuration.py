@@ -19,6 +19,9 @@ MEANINGS: Final = {
         "nodes[].disks[].weight": "the disk's share of the node's data, relative to the others",
         "nodes[].tls_bind_addr": "where it also serves clients over TLS; needs `tls`",
         "nodes[].grpc_bind_addr": "a port for gRPC only; with TLS if the node has a `tls_bind_addr`",
+        "nodes[].nbd_bind_addr": "where it serves [volumes](volumes.md) by NBD; the usual port is 10809",
+        "nodes[].iscsi_bind_addr": "the same for iSCSI; 3260",
+        "nodes[].nvme_bind_addr": "the same for NVMe over TCP; 4420",
         "nodes[].peer_bind_addr": "a port for other nodes and operators only; `bind_addr` then serves only clients",
         "nodes[].peer_advertise_addr": "where others reach that port, if it is not at `peer_bind_addr`",
         "replication.factor": "replicas of each object; at most the number of nodes",
@@ -72,6 +75,19 @@ MEANINGS: Final = {
     "tls": {
         "certificate_file": "PEM: the certificate for clients, then those that lead to a root",
         "key_file": "PEM: its private key (chmod 600)",
+    },
+    "volumes": {
+        "anonymous": "which of `nbd`, `iscsi` and `nvme` need no authentication: for trusted networks",
+        "tls.certificate_file": "PEM: the node's certificate for NBD clients",
+        "tls.key_file": "PEM: its private key (chmod 600)",
+        "tls.ca_file": "PEM: the authority that signs the certificates of NBD clients",
+        "chap[].user": "an iSCSI user",
+        "chap[].secret": "its secret, 12 characters or more",
+        "chap[].target_secret": "with this, the node proves itself to the user, as `amberio`",
+        "cache_bytes": "the read cache of all volumes at a node",
+        "patience_s": "how long a request waits for a quorum before it fails",
+        "collect_every_s": "the rest between two searches for extents that nothing needs",
+        "trace_file": "for tests on one machine: all nodes append the events of `Volume.tla` to this file",
     },
     "peer_tls": {
         "certificate_file": "PEM: this node's certificate for TLS between nodes; every node needs a `peer_bind_addr`",
@@ -202,6 +218,7 @@ _EXAMPLE: Final = {
     "encryption": {"keys": [{}], "vault": {}},
     "s3": {"rules": {"targets": [{"name": "a"}]}},
     "tls": _TLS,
+    "volumes": {"tls": _TLS, "chap": [{}]},
     "peer_tls": _TLS,
 }
 """Includes the sections whose keys are read only if the section is present."""

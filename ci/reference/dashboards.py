@@ -99,6 +99,16 @@ _ARCHIVE: Final = (
     Panel("Circuit breakers", "none", _by("state", value, m.ARCHIVE_CIRCUIT)),
     Panel("Open requests", "none", {"sent": value(m.ARCHIVE_IN_FLIGHT), "waiting": value(m.ARCHIVE_WAITING)}),
 )
+_BLOCK: Final = (
+    Panel("Requests", "iops", _by("volume,operation", rate, m.VOLUME_REQUEST_SECONDS)),
+    Panel("Latency, p99", "s", _by("volume,operation", _P99, m.VOLUME_REQUEST_SECONDS)),
+    Panel("Traffic", "Bps", _by("volume,operation", rate, m.VOLUME_BYTES)),
+    Panel("Errors", "iops", _by("volume", rate, m.VOLUME_ERRORS)),
+    Panel("Time at the limits", "percentunit", _by("volume", rate, m.VOLUME_THROTTLED_SECONDS)),
+    Panel("Attached volumes", "none", _by("instance", value, m.VOLUMES_ATTACHED)),
+    Panel("Read cache", "ops", _by("result", rate, m.VOLUME_CACHE_READS)),
+    Panel("Garbage", "Bps", _rates(collected=m.VOLUME_COLLECTED_BYTES)),
+)
 _RUNS: Final = "tracegen_runs_total"
 _RUN_TIMES: Final = f"sum by (le) (rate({series('tracegen_run_seconds_bucket')}[30m]))"
 _SCENARIOS: Final = series("tracegen_scenario_runs_total")
@@ -117,5 +127,6 @@ DASHBOARDS: Final = {
     "s3": Dashboard("S3 and gRPC", m.CHECK_FAILING.name, _REQUESTS),
     "disks": Dashboard("disks", m.CHECK_FAILING.name, _DISKS),
     "archive": Dashboard("archive", m.ARCHIVE_UP.name, _ARCHIVE),
+    "block": Dashboard("block volumes", m.VOLUMES_ATTACHED.name, _BLOCK),
     "harness": Dashboard("harness", _RUNS, _HARNESS),
 }

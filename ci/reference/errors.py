@@ -18,7 +18,6 @@ from impl.api.s3.wire.error_answers import NODE_ERRORS
 from impl.errors import AmberioError, ConfigError, InternalError, RegistryUnavailable
 from impl.server import command_line
 from impl.server.program import PROGRAM
-from impl.volumes import command as volumes
 
 OF_COMMANDS: Final = (ConfigError, RegistryUnavailable)
 """Errors that end a command, and that no client gets."""
@@ -102,7 +101,6 @@ def _of_iceberg() -> Iterator[Sequence[str]]:
 def _of_commands() -> Iterator[Sequence[str]]:
     programs: Mapping[str, Mapping[str, Sequence[str]]] = {
         PROGRAM: command_line.EXIT_CODES,
-        "python -m impl.volumes": {"": volumes.EXIT_CODES},
         "amberio": {"": cli.EXIT_CODES},
         "checker": checker.exit_codes.EXIT_CODES,
         "tracegen": tracegen.exit_codes.EXIT_CODES,

@@ -28,6 +28,8 @@ COMMANDS: Final = {
     "backup": "impl.cli.backup:backup_app",
     "restore": "impl.cli.backup:restore_app",
     "support-bundle": "impl.cli.support:app",
+    "volumes": "impl.cli.block.volumes:app",
+    "snapshots": "impl.cli.block.snapshots:app",
     "openapi": "impl.cli.openapi:app",
 }
 """Each command or group of commands, and its `typer.Typer`, as module and attribute."""

@@ -32,6 +32,7 @@ from impl.config.settings import (
     TraceSettings,
 )
 from impl.config.tls import PeerTlsSettings, TlsSettings
+from impl.config.volumes import PROTOCOLS, read_volumes
 from impl.config.yaml_reader import BadYaml, read_yaml
 from impl.errors import ConfigError
 from impl.host.private_files import exposed_mode
@@ -121,6 +122,7 @@ def read_settings(root: Section) -> Settings:
         audit=read_audit(root.section("audit")),
         console=read_console(root.section("console")),
         tls=_read_tls(root, nodes),
+        volumes=read_volumes(root.section("volumes"), {name for node in nodes for name, _ in node.block_bind_addrs}),
         peer_tls=_read_peer_tls(root, nodes),
         encryption=read_encryption(root.section("encryption")),
         archive=archive,
@@ -154,6 +156,11 @@ def _read_node(node: Section) -> NodeSettings:
         disks=disks,
         tls_bind_addr=_read_address(node, "tls_bind_addr", by_tls) if by_tls else None,
         grpc_bind_addr=_read_address(node, "grpc_bind_addr", by_grpc) if by_grpc else None,
+        block_bind_addrs=tuple(
+            (protocol, _read_address(node, f"{protocol}_bind_addr", text))
+            for protocol in PROTOCOLS
+            if (text := node.text(f"{protocol}_bind_addr", ""))
+        ),
         **_read_peer_addresses(node, advertise),
     )
 

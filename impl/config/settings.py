@@ -13,6 +13,7 @@ from impl.archive.settings import ArchiveSettings, ScanSettings
 from impl.cluster.registry.settings import RegistrySettings
 from impl.config.rules import RuleSettings
 from impl.config.tls import PeerTlsSettings, TlsSettings
+from impl.config.volumes import VolumeSettings
 from impl.errors import ConfigError
 from impl.keys.settings import EncryptionSettings
 from impl.model import TOTAL_SLOTS
@@ -55,6 +56,8 @@ class NodeSettings(msgspec.Struct, frozen=True):
     peer_bind_addr: Address | None = None
     peer_advertise_addr: Address | None = None
     grpc_bind_addr: Address | None = None
+    block_bind_addrs: tuple[tuple[str, Address], ...] = ()
+    """Where it serves volumes, by protocol."""
 
     @property
     def peer_addr(self) -> Address:
@@ -203,6 +206,7 @@ class Settings(msgspec.Struct, frozen=True):
     tls: TlsSettings | None = None
     peer_tls: PeerTlsSettings | None = None
     healing: HealingSettings = HealingSettings()
+    volumes: VolumeSettings = VolumeSettings()
     archive: ArchiveSettings = ArchiveSettings()
     init_scan: ScanSettings = ScanSettings()
     registry: RegistrySettings = RegistrySettings()

@@ -51,16 +51,17 @@ def server_context(settings: TlsSettings) -> ssl.SSLContext:
     return context
 
 
-def peer_context(settings: PeerTlsSettings, *, is_server: bool) -> ssl.SSLContext:
+def peer_context(settings: PeerTlsSettings, *, is_server: bool, section: str = "peer_tls") -> ssl.SSLContext:
     """TLS 1.3 between nodes, for either end; both must present a certificate of the cluster's own authority.
 
-    Host names are not compared: the handshake of the link proves which node is at the other end. Raises ConfigError.
+    Host names are not compared: the handshake of the link proves which node is at the other end. NBD's clients are
+    checked in the same way, with another `section` of the configuration. Raises ConfigError.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if is_server else ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.check_hostname = False
     context.verify_mode = ssl.CERT_REQUIRED
-    _refuse([*_load_authority(context, settings.ca_file), *_load(context, settings, "peer_tls")])
+    _refuse([*_load_authority(context, settings.ca_file, section), *_load(context, settings, section)])
     return context
 
 
@@ -69,14 +70,14 @@ def _refuse(faults: Sequence[str]) -> None:
         raise ConfigError("\n".join(faults))
 
 
-def _load_authority(context: ssl.SSLContext, file: Path) -> Sequence[str]:
+def _load_authority(context: ssl.SSLContext, file: Path, section: str) -> Sequence[str]:
     """Load the cluster's authority, and return the faults that prevent it."""
-    if faults := [*_check(file, "peer_tls.ca_file", b"-----BEGIN CERTIFICATE-----", "a certificate")]:
+    if faults := [*_check(file, f"{section}.ca_file", b"-----BEGIN CERTIFICATE-----", "a certificate")]:
         return faults
     try:
         context.load_verify_locations(file)
     except ssl.SSLError as error:
-        return [f"peer_tls.ca_file is {file}: it is not valid PEM: {error.reason}"]
+        return [f"{section}.ca_file is {file}: it is not valid PEM: {error.reason}"]
     return []
 
 

@@ -30,6 +30,7 @@ from impl.api.admin.buckets import BucketsAdmin
 from impl.api.admin.configuration import ConfigurationAdmin
 from impl.api.admin.encryption import EncryptionAdmin
 from impl.api.admin.lifecycle import LifecycleAdmin
+from impl.api.admin.volumes import VolumesAdmin
 from impl.api.archive import ArchiveApi
 from impl.api.encryption.rotation import Rotation
 from impl.api.encryption.service import Encryption
@@ -75,6 +76,7 @@ from impl.protocol.placement import Site
 from impl.server import logging as logs
 from impl.server import peer_listener
 from impl.server.administration import Administration
+from impl.server.block import BlockServer
 from impl.server.courier import RealCourier
 from impl.server.extras import Extras
 from impl.server.process import NodeProcess
@@ -217,13 +219,17 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
         guard = Guard(
             node.node, verifier, RealClock(), settings.native, settings.monitoring, s3.bucket_guard, quotas=quotas
         )
+        block = BlockServer(settings, node.node)
+        node.collectors += (block.service,)
         admin_routes = admin.routes(
+            VolumesAdmin(block.service, admin.relay),
             BucketsAdmin(node.node, quotas, RealRandom()),
             ConfigurationAdmin(node.node, cluster_keys, RealRandom()),
             EncryptionAdmin(rotation),
             LifecycleAdmin(s3.buckets),
         )
         apis = ClientApis(api, s3 if settings.s3.enabled else None, guard, admin_routes)
+        await block.listen()
         listener, *for_nodes = await _listen(
             start, node, apis, reloads, direct, extras=extras, process=process, admin=admin
         )
@@ -242,6 +248,7 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
             print(greeting, flush=True)
         beside = _beside(reloads, keys, process, RealClock())
         beside += (rotation.task, admin.task)
+        beside += block.service.tasks
         for task in beside:
             task.start()
         node.background.watch(*beside, *(each.time_limits for each in (listener, *for_nodes)))
@@ -253,7 +260,9 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
             listener.close_after_answers()
             await first_of(stop.close, node.failed, timeout_s=limits.lame_duck_s)
         log.info("draining", drain_s=limits.drain_s)
-        cut, _ = await asyncio.gather(listener.drain(limits.drain_s, stop.cut.is_set), extras.drain(limits.drain_s))
+        cut, *_ = await asyncio.gather(
+            listener.drain(limits.drain_s, stop.cut.is_set), extras.drain(limits.drain_s), block.close(limits.drain_s)
+        )
         if cut:
             log.warning("connections cut", count=cut)
         for task in beside:  # not earlier: a key revoked during the shutdown must stop working, too

@@ -1,10 +1,11 @@
-"""Block volumes (row O4): disks that machines attach over NBD, stored as objects in a bucket. Spec: Volume.tla.
+"""Block volumes: log-structured disks, stored in the cluster's own registers. Specs: spec/volume.
 
-    store.py     access to the bucket, which may be in any S3 store with conditional writes
-    volume.py    one attached volume: reads, writes, and flushes, which make all writes durable atomically
-    catalog.py   operations on volumes, attached or not: create, grow, snapshot, clone, delete
-    nbd.py       the protocol with which Linux, QEMU and others attach a volume
-    command.py   `python -m impl.volumes`
+    log/            how a volume is stored: its journal, the map from ranges to extents, and its one writer
+    catalog.py      the register that lists all volumes, and says which node may write to each
+    operations.py   create, grow, snapshot, clone, roll back, delete: each is one change of the catalog
+    collector.py    deletes what no volume or snapshot needs
+    gateway.py      attaches volumes to this node, and opens them for clients
+    disk.py         an open volume, as the protocols in impl/api/block see it
 
-This runs as a process of its own, on the machine that needs the disk or near it, and only uses the cluster's S3 API.
+Time and randomness come through impl/doors.py, so the simulator runs all of it.
 """

@@ -18,6 +18,7 @@ from impl.api.admin.nodes import NodesAdmin
 from impl.api.admin.openapi import document
 from impl.api.admin.relay import Relay
 from impl.api.admin.traces import TracesAdmin
+from impl.api.admin.volumes import VolumesAdmin
 from impl.api.guard import ADMIN
 from impl.api.http.exchange import Operation
 from impl.api.http.routes import Route
@@ -37,6 +38,7 @@ SECTIONS: Final[tuple[type, ...]] = (
     ClusterAdmin,
     NodesAdmin,
     BucketsAdmin,
+    VolumesAdmin,
     LimitsAdmin,
     AuditAdmin,
     TracesAdmin,

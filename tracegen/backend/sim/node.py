@@ -392,6 +392,11 @@ class SimNode:
         now.serving[self._request_ids] = self._loop.create_task(serving, context=now.context)
         return asked
 
+    async def run(self, work: Coroutine[Any, Any, Result]) -> Result | None:
+        """Run a coroutine as part of the present incarnation; None if that ends first."""
+        assert self._now is not None, f"{self.name} does not run"
+        return await self._unless_ended(self._now, work)
+
     def under_way(self) -> list[str]:
         """The requests that this node is still working on, whether or not a client still waits."""
         now = self._now

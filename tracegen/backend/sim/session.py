@@ -62,7 +62,7 @@ def simulate(
             flush_traces=cluster.flush_traces,
         )
 
-    with _no_collection(), limits_of(scenario, seed):
+    with no_collection(), limits_of(scenario, seed):
         try:
             return loop.run_until_complete(carry())
         except Stuck as error:
@@ -82,7 +82,7 @@ def _simulate_there(
 
 
 @contextmanager
-def _no_collection() -> Iterator[None]:
+def no_collection() -> Iterator[None]:
     """Garbage collection runs code (generators end, files close), at times that depend on earlier runs: disable it."""
     was_enabled = gc.isenabled()
     gc.disable()

@@ -1,0 +1,279 @@
+"""Block volumes and their snapshots (impl/volumes)."""
+
+from typing import Annotated, Final
+
+import msgspec
+
+from impl.api.admin.endpoints import endpoint
+from impl.api.admin.relay import Relay
+from impl.api.block.service import VolumeService
+from impl.volumes import deltas
+from impl.volumes.catalog import Qos, Snapshot, Volume
+from impl.volumes.collector import Collected
+from impl.volumes.log import cleaning
+from impl.volumes.log.journal import Journal
+from impl.volumes.log.objects import EMPTY, Objects
+from impl.volumes.log.store import each
+from impl.volumes.log.tree import Tree
+
+_SNAPSHOT: Final = "/volumes/{volume}/snapshots/{snapshot}"
+Host = Annotated[str, msgspec.Meta(pattern="^(anonymous$|(tls|chap|nvme):.)", max_length=256)]
+
+
+class OfVolume(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A volume, by its name."""
+
+    volume: str
+
+
+class VolumeAtNode(OfVolume, frozen=True):
+    """A volume and a node."""
+
+    node: str
+
+
+class OfSnapshot(OfVolume, frozen=True):
+    """A snapshot, by its name."""
+
+    snapshot: str
+
+
+class NewVolume(OfVolume, frozen=True):
+    """The size is a multiple of 512 bytes."""
+
+    size_bytes: int
+
+
+class NewClone(OfSnapshot, frozen=True):
+    """`name` is that of the new volume."""
+
+    name: str
+
+
+class VolumeChange(OfVolume, frozen=True):
+    """What is left out stays as it is. Hosts are `tls:COMMON_NAME`, `chap:USER`, `nvme:HOST_NQN` or `anonymous`."""
+
+    size_bytes: int | None = None
+    qos: Qos | None = None
+    hosts: Annotated[tuple[Host, ...], msgspec.Meta(max_length=64)] | None = None
+    write_through: bool | None = None
+    resizable: bool | None = None
+
+
+class WantedDelta(OfSnapshot, frozen=True):
+    """The changes from the snapshot `since`, or else from zeros, beginning at the byte `start`."""
+
+    since: str | None = None
+    start: Annotated[int, msgspec.Meta(ge=0, le=2**62)] = 0
+
+
+class NewPieces(OfVolume, frozen=True):
+    """What to write."""
+
+    pieces: list[deltas.Piece]
+
+
+class VolumeView(msgspec.Struct, frozen=True):
+    """`used_bytes` are mapped as of the last checkpoint, shared ones included. `node` is where it is attached."""
+
+    name: str
+    id: str
+    size_bytes: int
+    used_bytes: int
+    created_ms: int
+    node: str | None
+    origin: str | None
+    snapshots: int
+    hosts: tuple[str, ...]
+    qos: Qos
+    write_through: bool
+    resizable: bool
+
+
+class SnapshotView(msgspec.Struct, frozen=True):
+    """`used_bytes` includes those that it shares."""
+
+    name: str
+    size_bytes: int
+    used_bytes: int
+    created_ms: int
+
+
+class Traffic(msgspec.Struct, frozen=True):
+    """The requests of one kind: how many succeeded, with their bytes and seconds together; and how many failed."""
+
+    requests: int
+    size_bytes: int
+    total_s: float
+    errors: int
+
+
+class VolumeStatistics(msgspec.Struct, frozen=True):
+    """What one node has served of a volume since it started."""
+
+    operations: dict[str, Traffic]
+    throttled_s: float
+
+
+class Moved(msgspec.Struct, frozen=True):
+    """How much was copied to new extents."""
+
+    moved_bytes: int
+
+
+class VolumesAdmin:
+    """Operations that write to a volume must be sent to the node that it is attached to, if there is one."""
+
+    def __init__(self, service: VolumeService, relay: Relay) -> None:
+        self._gateway = service.gateway
+        self._catalog = service.gateway.catalog
+        self._operations = service.operations
+        self._collector = service.collector
+        self._relay = relay
+
+    @endpoint("GET", "/volumes", "ListVolumes")
+    async def list_volumes(self) -> list[VolumeView]:
+        """All volumes."""
+        volumes = await self._catalog.read()
+        return await each(self._view, [volumes[name] for name in sorted(volumes)])
+
+    @endpoint("GET", "/volumes/{volume}", "GetVolume")
+    async def get(self, asked: OfVolume) -> VolumeView:
+        """One volume."""
+        return await self._view(await self._volume(asked))
+
+    @endpoint("PUT", "/volumes/{volume}", "CreateVolume")
+    async def create(self, asked: NewVolume) -> VolumeView:
+        """Create a volume of zeros."""
+        return await self._view(await self._operations.create(asked.volume, asked.size_bytes))
+
+    @endpoint("POST", "/volumes/{volume}", "UpdateVolume")
+    async def update(self, asked: VolumeChange) -> VolumeView:
+        """Grow a volume, or change its limits, hosts or options, also while it is in use."""
+        fields = {name: value for name, value in msgspec.structs.asdict(asked).items() if value is not None}
+        return await self._view(await self._operations.configure(fields.pop("volume"), **fields))
+
+    @endpoint("DELETE", "/volumes/{volume}", "DeleteVolume")
+    async def delete(self, asked: OfVolume) -> OfVolume:
+        """Delete a volume that is not in use, and has no snapshots."""
+        await self._operations.delete(asked.volume)
+        return asked
+
+    @endpoint("POST", "/nodes/{node}/volumes/{volume}/attach", "AttachVolume")
+    async def attach(self, asked: VolumeAtNode) -> VolumeView:
+        """Move a volume to a node, by force."""
+        await self._gateway.attach(asked.volume)
+        return await self.get(asked)
+
+    @endpoint("POST", "/volumes/{volume}/detach", "DetachVolume")
+    async def detach(self, asked: OfVolume) -> VolumeView:
+        """Take a volume away from its node, by force."""
+        await self._gateway.detach(asked.volume)
+        return await self.get(asked)
+
+    @endpoint("POST", "/volumes/{volume}/flatten", "FlattenVolume")
+    async def flatten(self, asked: OfVolume) -> Moved:
+        """Copy some of what a clone shares with its origin; repeat until nothing is moved."""
+        async with self._gateway.open(await self._gateway.find(asked.volume, None)) as disk:
+            moved_bytes = await cleaning.flatten(disk.writer)
+        if not moved_bytes:
+            await self._operations.configure(asked.volume, origin="")
+        return Moved(moved_bytes)
+
+    @endpoint("POST", "/volumes/{volume}/compact", "CompactVolume")
+    async def compact(self, asked: OfVolume) -> Moved:
+        """Empty the extents that are mostly overwritten or discarded."""
+        async with self._gateway.open(await self._gateway.find(asked.volume, None)) as disk:
+            return Moved(await self._gateway.compact(disk.volume, disk.writer))
+
+    @endpoint("POST", "/volumes/{volume}/delta", "WriteVolume")
+    async def write(self, asked: NewPieces) -> OfVolume:
+        """Write to a volume, durably."""
+        async with self._gateway.open(await self._gateway.find(asked.volume, None)) as disk:
+            await deltas.apply(disk, asked.pieces)
+        return OfVolume(asked.volume)
+
+    @endpoint("GET", "/volumes/{volume}/statistics", "GetVolumeStatistics")
+    async def statistics(self, asked: OfVolume) -> dict[str, VolumeStatistics]:
+        """The requests to a volume, by each node that answers."""
+        await self._volume(asked)
+        return (await self._relay.call_all(self.statistics_at, lambda node: VolumeAtNode(asked.volume, node)))[0]
+
+    @endpoint("GET", "/nodes/{node}/volumes/{volume}/statistics", "GetNodeVolumeStatistics")
+    async def statistics_at(self, asked: VolumeAtNode) -> VolumeStatistics:
+        """The requests to a volume at one node."""
+        if (meter := self._gateway.meters.get(asked.volume)) is None:
+            return VolumeStatistics({}, 0.0)
+        times = {kind: meter.times[kind] for kind in sorted({*meter.times, *meter.errors})}
+        operations = {
+            kind: Traffic(sum(of.buckets), meter.size_bytes[kind], of.sum_s, meter.errors[kind])
+            for kind, of in times.items()
+        }
+        return VolumeStatistics(operations, meter.throttled_s)
+
+    @endpoint("DELETE", "/volume-garbage", "CollectVolumeGarbage")
+    async def collect(self) -> Collected:
+        """Delete the extents, maps and journals that nothing needs."""
+        return await self._collector.collect()
+
+    @endpoint("GET", "/volumes/{volume}/snapshots", "ListSnapshots")
+    async def list_snapshots(self, asked: OfVolume) -> list[SnapshotView]:
+        """The snapshots of a volume, oldest first."""
+        return list(map(_shown, (await self._catalog.snapshots(await self._volume(asked))).values()))
+
+    @endpoint("GET", _SNAPSHOT, "GetSnapshot")
+    async def get_snapshot(self, asked: OfSnapshot) -> SnapshotView:
+        """One snapshot."""
+        return _shown(await self._catalog.snapshot(await self._volume(asked), asked.snapshot))
+
+    @endpoint("PUT", _SNAPSHOT, "CreateSnapshot")
+    async def create_snapshot(self, asked: OfSnapshot) -> SnapshotView:
+        """Keep a volume as it is at one instant."""
+        return _shown(await self._operations.snapshot(asked.volume, asked.snapshot))
+
+    @endpoint("DELETE", _SNAPSHOT, "DeleteSnapshot")
+    async def delete_snapshot(self, asked: OfSnapshot) -> OfSnapshot:
+        """Delete a snapshot; its clones stay."""
+        await self._operations.delete_snapshot(asked.volume, asked.snapshot)
+        return asked
+
+    @endpoint("POST", _SNAPSHOT + "/clone", "CloneSnapshot")
+    async def clone(self, asked: NewClone) -> VolumeView:
+        """Create a volume that starts as a snapshot."""
+        return await self._view(await self._operations.clone(asked.volume, asked.snapshot, asked.name))
+
+    @endpoint("POST", _SNAPSHOT + "/rollback", "RollBackVolume")
+    async def roll_back(self, asked: OfSnapshot) -> VolumeView:
+        """Give a volume that is not in use the content of a snapshot."""
+        return await self._view(await self._operations.roll_back(asked.volume, asked.snapshot))
+
+    @endpoint("GET", _SNAPSHOT + "/delta", "ReadSnapshot")  # not Get…, which read-only administrators may all call
+    async def read(self, asked: WantedDelta) -> deltas.Delta:
+        """A snapshot's content, or its difference from another one, a page at a time."""
+        volume = await self._volume(asked)
+        snapshot = await self._catalog.snapshot(volume, asked.snapshot)
+        since = EMPTY if asked.since is None else (await self._catalog.snapshot(volume, asked.since)).root
+        return await deltas.delta_of(Tree(Objects(self._catalog.backing, volume.home)), since, snapshot, asked.start)
+
+    async def _volume(self, asked: OfVolume) -> Volume:
+        return (await self._catalog.read())[asked.volume]
+
+    async def _view(self, volume: Volume) -> VolumeView:
+        return VolumeView(
+            name=volume.name,
+            id=volume.id,
+            size_bytes=volume.size_bytes,
+            used_bytes=(await Journal(self._catalog.backing, volume.home).last()).root.used_bytes,
+            created_ms=volume.created_ms,
+            node=volume.holder.node if volume.holder and self._gateway.is_used(volume) else None,
+            origin=volume.origin or None,
+            snapshots=len(await self._catalog.snapshots(volume)),
+            hosts=volume.hosts,
+            qos=volume.qos,
+            write_through=volume.write_through,
+            resizable=volume.resizable,
+        )
+
+
+def _shown(snapshot: Snapshot) -> SnapshotView:
+    return SnapshotView(snapshot.name, snapshot.size_bytes, snapshot.root.used_bytes, snapshot.created_ms)

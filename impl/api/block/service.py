@@ -1,0 +1,150 @@
+"""Puts volumes on a node: their store is its registers, and its view of the cluster says which holders are alive."""
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from functools import partial
+from typing import Final, TypeVar
+
+import msgspec
+from prometheus_client import Metric, registry
+
+from impl import metrics
+from impl.api.node_face import ObjectNode
+from impl.background import BackgroundTask, every
+from impl.config.volumes import VolumeSettings
+from impl.doors import Clock, Random
+from impl.errors import AmberioError, DiskFull
+from impl.model import INLINE_BODY_BYTES_MAX, Stored
+from impl.protocol.change import NO_CONDITION, Condition
+from impl.volumes.catalog import Catalog, Holder
+from impl.volumes.collector import Collector
+from impl.volumes.gateway import LOOK_EVERY_S, Gateway
+from impl.volumes.log.objects import Backing
+from impl.volumes.log.store import Found
+from impl.volumes.log.trace import Trace
+from impl.volumes.operations import Operations
+
+RETRY_S: Final = 0.1
+PAGE: Final = 1000
+
+Result = TypeVar("Result")
+
+
+class VolumeService(registry.Collector):
+    """The volumes of one node, with their metrics. The caller starts and closes `tasks`."""
+
+    def __init__(
+        self, node: ObjectNode, settings: VolumeSettings, clock: Clock, random: Random, trace: Trace | None = None
+    ) -> None:
+        self._node = node
+        self._backing = Backing(
+            NodeStore(node, clock, random, settings.patience_s), random, settings.cache_bytes, trace
+        )
+        catalog = Catalog(self._backing, clock)
+        self.gateway = Gateway(catalog, Holder(node.node_id, node.incarnation), self._is_alive)
+        self.operations = Operations(self.gateway)
+        self.collector = Collector(catalog)
+        self.tasks = (
+            BackgroundTask("volumes", self.gateway.look, every(clock, LOOK_EVERY_S), rests_first=True),
+            BackgroundTask("volume garbage", self._sweep, every(clock, settings.collect_every_s), rests_first=True),
+        )
+
+    def collect(self) -> Iterator[Metric]:
+        """The metrics of volumes, for Prometheus."""
+        meters = self.gateway.meters.items()
+        yield metrics.VOLUME_REQUEST_SECONDS.by(
+            {(name, kind): times for name, meter in meters for kind, times in meter.times.items()}
+        )
+        yield metrics.VOLUME_BYTES.by(
+            {(name, kind): meter.size_bytes[kind] for name, meter in meters for kind in ("read", "write")}
+        )
+        yield metrics.VOLUME_ERRORS.by({(name,): meter.errors.total() for name, meter in meters})
+        yield metrics.VOLUME_THROTTLED_SECONDS.by({(name,): meter.throttled_s for name, meter in meters})
+        yield metrics.VOLUMES_ATTACHED.of(self.gateway.attached)
+        yield metrics.VOLUME_COLLECTED_BYTES.of(self.collector.collected_bytes)
+        extents = self._backing.extents
+        yield metrics.VOLUME_CACHE_BYTES.of(extents.size_bytes + self._backing.pages.size_bytes)
+        yield metrics.VOLUME_CACHE_READS.by({("hit",): extents.hits, ("miss",): extents.misses})
+
+    def _is_alive(self, holder: Holder) -> bool:
+        return any(
+            member.node_id == holder.node
+            and member.status != "down"
+            and (member.incarnation or 0) <= holder.incarnation
+            for member in self._node.members()
+        )
+
+    async def _sweep(self) -> None:
+        if self._node.by_preference([member.node_id for member in self._node.members()])[0] == self._node.node_id:
+            await self.collector.collect()
+
+
+class NodeStore:
+    """A `Store` whose tags are ETags. Hosts do not retry a disk's errors, so it does, for `patience_s`."""
+
+    def __init__(self, node: ObjectNode, clock: Clock, random: Random, patience_s: float) -> None:
+        self._node = node
+        self._clock = clock
+        self._random = random
+        self._patience_s = patience_s
+
+    async def get(self, path: str, known: Found | None = None) -> Found | None:
+        return await self._patiently(partial(self._get, path, known))
+
+    async def put(self, path: str, value: Found, expected: int | None = None) -> bool:
+        condition = NO_CONDITION
+        if expected is not None:
+            condition = Condition("etag_is", str(expected)) if expected else Condition("absent")
+        return await self._patiently(partial(self._put, path, value, condition, self._random.token()))
+
+    async def delete(self, path: str) -> None:
+        await self._patiently(partial(self._node.delete, path, condition=NO_CONDITION, write_id=None))
+
+    async def tags(self, prefix: str) -> AsyncIterator[tuple[str, int]]:
+        after: str | None = prefix
+        while after is not None:
+            page = await self._patiently(partial(self._node.list, prefix, PAGE, after, False))
+            for path, head in page.items:
+                yield path, int(head.etag or 0)
+            after = page.next_after
+
+    async def _get(self, path: str, known: Found | None) -> Found | None:
+        head = await self._node.head(path)
+        if head is None or head.etag is None:
+            return None
+        tag = int(head.etag)
+        if known is not None and known.tag == tag:
+            return known
+        if head.body is not None:
+            return Found(tag, head.body)
+        return Found(tag, b"".join([piece async for piece in self._node.body(path, head, 0, head.size_bytes)]))
+
+    async def _put(self, path: str, value: Found, condition: Condition, write_id: str) -> bool:
+        stored = Stored(value.body, (), len(value.body), str(value.tag))
+        if len(value.body) > INLINE_BODY_BYTES_MAX:
+            in_parts = await self._node.store(path, _Whole(value.body), INLINE_BODY_BYTES_MAX)
+            stored = msgspec.structs.replace(in_parts, etag=stored.etag)
+        written = await self._node.write(path, stored, condition=condition, write_id=write_id, content_type="")
+        return written.outcome != "refused"
+
+    async def _patiently(self, attempt: Callable[[], Awaitable[Result]]) -> Result:
+        end_s = self._clock.monotonic_s() + self._patience_s
+        while True:
+            try:
+                return await attempt()
+            except AmberioError as error:
+                may_pass = error.status == 503 or isinstance(error, DiskFull)
+                if not may_pass or self._clock.monotonic_s() >= end_s:
+                    raise
+            await self._clock.sleep(RETRY_S)
+
+
+class _Whole:
+    """A `BodySource` of bytes that are all there."""
+
+    def __init__(self, body: bytes) -> None:
+        self.size_bytes: int | None = len(body)
+        self._rest = body
+
+    async def read(self) -> bytes:
+        body, self._rest = self._rest, b""
+        return body

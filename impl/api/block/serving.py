@@ -1,0 +1,143 @@
+"""What the block protocols share: a listening port, and connections with a bounded number of requests in progress."""
+
+import asyncio
+import socket
+import struct
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any, Final
+
+import structlog
+from awscrt import checksums
+
+from impl.config.settings import Address
+from impl.errors import AmberioError, ConfigError
+
+CONNECTIONS_MAX: Final = 512
+"""Of each port."""
+HANDSHAKE_S: Final = 30.0
+"""How long a client may take to authenticate and to choose a volume."""
+READ_BUFFER_BYTES: Final = 512 * 1024
+KEEPALIVE: Final = {"TCP_KEEPIDLE": 10, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 4}
+"""A host that has lost power would otherwise keep its volume attached for good."""
+ANONYMOUS: Final = "anonymous"
+"""The name of a client that has none."""
+
+log = structlog.get_logger(__name__)
+
+
+class Violation(Exception):
+    """The client has broken the protocol, or failed to authenticate; its connection is closed."""
+
+
+def digest(*pieces: bytes) -> bytes:
+    """The CRC32C of iSCSI's and NVMe's digests, as it is sent."""
+    crc = 0
+    for piece in pieces:
+        crc = checksums.crc32c(piece, crc)
+    return crc.to_bytes(4, "little")
+
+
+class Connection:
+    """A client's connection, which belongs to the current task. `requests` are those in progress, by their tags."""
+
+    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self.reader = reader
+        self.writer = writer
+        self.receive = reader.readexactly
+        self.local = Address(*writer.get_extra_info("sockname")[:2])
+        self.requests: dict[int, asyncio.Task[None]] = {}
+        self._task = asyncio.current_task()
+
+    def send(self, *pieces: bytes) -> None:
+        """Queue bytes, which stay together. Await `writer.drain` before taking the next request."""
+        if not self.writer.is_closing():
+            self.writer.writelines([piece for piece in pieces if piece])
+
+    def start(self, tag: int, request: Coroutine[Any, Any, None]) -> None:
+        """Run a request beside the others. If it raises, the connection ends. Raises Violation if the tag is in use."""
+        if tag in self.requests and not self.requests[tag].done():
+            request.close()
+            raise Violation(f"the tag {tag:#x} belongs to a request in progress")
+
+        def ended(task: asyncio.Task[None]) -> None:
+            if self.requests.get(tag) is task:
+                del self.requests[tag]
+            if not task.cancelled() and (error := task.exception()) is not None:
+                _report(error)
+                self.close()
+
+        self.requests[tag] = asyncio.create_task(request)
+        self.requests[tag].add_done_callback(ended)
+
+    def abort(self) -> None:
+        """Cancel all requests, so that none takes effect after those of the client's next connection."""
+        for task in self.requests.values():
+            task.cancel()
+        self.requests.clear()
+
+    def close(self) -> None:
+        """End the connection, from any task."""
+        self.abort()
+        if self._task is not None:
+            self._task.cancel()
+
+
+class Port:
+    """Accepts connections, and has `serve` handle each until it returns or raises."""
+
+    def __init__(self, serve: Callable[[Connection], Awaitable[None]]) -> None:
+        self._serve = serve
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._server: asyncio.Server | None = None
+
+    async def listen(self, address: Address) -> Address:
+        """Start listening, and return where. Raises ConfigError."""
+        try:
+            self._server = await asyncio.start_server(self._accept, address.host, address.port, limit=READ_BUFFER_BYTES)
+        except OSError as error:
+            raise ConfigError(f"cannot serve volumes at {address}: {error.strerror}; choose another address") from None
+        return Address(*self._server.sockets[0].getsockname()[:2])
+
+    async def close(self) -> None:
+        """Stop listening, and end all connections."""
+        if self._server is not None:
+            self._server.close()
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        if len(self._tasks) >= CONNECTIONS_MAX:
+            writer.close()
+            return
+        task = asyncio.create_task(self._run(reader, writer))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _run(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        connection = Connection(reader, writer)
+        try:
+            _keep_alive(writer.get_extra_info("socket"))
+            await self._serve(connection)
+        except Exception as error:
+            _report(error)
+        finally:
+            connection.abort()
+            writer.close()
+            asyncio.get_running_loop().call_later(HANDSHAKE_S, writer.transport.abort)  # if it never takes the rest
+
+
+def _keep_alive(connected: socket.socket) -> None:
+    connected.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    for option, value in KEEPALIVE.items():
+        if hasattr(socket, option):
+            connected.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), value)
+
+
+def _report(error: BaseException) -> None:
+    if isinstance(error, asyncio.IncompleteReadError | ConnectionError):
+        return
+    if isinstance(error, Violation | AmberioError | OSError | struct.error):
+        log.warning("a block client was disconnected", reason=str(error) or type(error).__name__)
+    else:
+        log.error("a block connection went wrong", exc_info=error)

@@ -1,0 +1,1 @@
+"""`amberio volumes` and `amberio snapshots`."""

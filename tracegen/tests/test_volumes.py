@@ -1,0 +1,35 @@
+"""Simulated volumes: the honest server passes, by its history and by TLC, and each mutant is caught."""
+
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from checker.verify import Options, verify
+from tracegen.backend.sim.volumes import simulate_volume
+from tracegen.cli import app
+from tracegen.mutants import catalogue
+from tracegen.places import RunPlaces
+from tracegen.swarm.volumes_command import MUTANTS
+
+
+@pytest.mark.parametrize("name", MUTANTS)
+def test_a_mutant_fits_the_source(name: str) -> None:
+    assert catalogue.changes_of([MUTANTS[name]])
+
+
+@pytest.mark.deep
+def test_a_run_is_the_same_each_time_and_tlc_accepts_it(tmp_path: Path) -> None:
+    one, other = (RunPlaces(tmp_path / name) for name in ("one", "other"))
+    outcome = simulate_volume(3, one)
+    assert outcome == simulate_volume(3, other) and one.history.read_bytes() == other.history.read_bytes()
+    verdict = verify(one.root, Options(jvms=1))
+    assert (outcome.found, verdict.status, verdict.never_taken) == ([], "accepted", []), verdict
+
+
+@pytest.mark.deep
+def test_tlc_refuses_the_trace_of_a_flush_that_does_nothing(tmp_path: Path) -> None:
+    assert CliRunner().invoke(app, ["volumes", "--mutant=flush-does-nothing", f"--runs={tmp_path}"]).exit_code == 0
+    (kept,) = tmp_path.iterdir()
+    verdict = verify(kept, Options(jvms=1))
+    assert verdict.history and "request[r].needs <= n" in verdict.refused[0].text
