@@ -10,7 +10,7 @@ JOBS ?= 2
 CLIENT ?= *
 TIERS := $(BIN)/python -m ci.tiers --jobs $(JOBS) $(if $(REPORTS),--reports $(REPORTS))
 
-.PHONY: help setup demo test test-deep lint fuzz model mutants sim honest hunt weaken clients engines bench bench-peers containers image docs reference lock clean
+.PHONY: help setup demo test test-deep lint fuzz model mutants sim honest hunt weaken clients engines volumes guest bench bench-peers containers image docs reference lock clean
 
 help:  ## list these targets
 	@grep -E '^[a-z-]+:.*##' Makefile | sed -E 's/:.*## /\t/' | expand -t 12
@@ -74,6 +74,14 @@ clients: .venv/.ready  ## S3 clients (CLIENT=boto3: one): 2,000 files, 1 GiB; on
 
 engines: .venv/.ready  ## engines that live on S3 (SlateDB, Icechunk, delta-rs, Lance, Databend), with large jobs
 	CLIENT_JOBS=full $(BIN)/pytest -m clients -s integration/test_engines.py
+
+volumes: .venv/.ready  ## block volumes: 1,000 simulated clusters, every mutant, and all of iscsi-test-cu
+	$(BIN)/tracegen volumes --seeds 1..1000
+	for mutant in tracegen/mutants/volumes/*.toml; do $(BIN)/tracegen volumes --mutant "$$mutant" || exit 1; done
+	CLIENT_JOBS=full $(BIN)/pytest -m clients integration/block/test_closed.py
+
+guest: .venv/.ready  ## Linux in QEMU on volumes: a database loses power, and NVMe loses a node (Debian only)
+	$(BIN)/pytest integration/block/in_guest.py
 
 bench: .venv/.ready  ## print the figures: checker, server, growth (installs nothing; wants wrk)
 	$(BIN)/python -m ci.bench

@@ -21,6 +21,7 @@ BENCHMARKS = (
     "growth",
     "tracing",
     "tombstones",
+    "volumes",
 )
 
 

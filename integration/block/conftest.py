@@ -1,0 +1,16 @@
+"""The cluster that most tests of volumes share. A test that stops a node starts it again."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from integration.block.nodes import BlockNodes
+from integration.cluster import running
+from integration.packages import need
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BlockNodes]:
+    need("qemu-img=qemu-utils", "nbdinfo=libnbd-bin", "iscsi-ls=libiscsi-bin")
+    with running(cluster := BlockNodes(tmp_path_factory.mktemp("volumes"), 3)):
+        yield cluster

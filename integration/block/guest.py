@@ -1,0 +1,118 @@
+"""A Linux guest in QEMU without hardware virtualisation: Debian's cloud kernel, BusyBox, and a shell on its console."""
+
+import re
+import shutil
+import subprocess
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from integration.block.nodes import run
+from integration.packages import ROOT, need
+
+KERNEL = ROOT / "build/guest-kernel"
+HOST = "10.0.2.2"
+"""Where the guest finds this machine's 127.0.0.1."""
+MODULES = ("virtio_pci", "virtio_blk", "virtio_net", "crc32c_generic", "ext4", "nvme-tcp")
+LIFE_S = 600
+INIT = """#!/bin/busybox sh
+for module in /modules/*; do busybox insmod $module; done
+busybox mount -t devtmpfs dev /dev
+busybox mount -t ext4 /dev/vda /root && exec busybox switch_root /root /init
+"""
+ON_THE_VOLUME = """#!/bin/busybox sh
+busybox mount -t devtmpfs dev /dev; busybox mount -t proc proc /proc; busybox mount -t sysfs sys /sys
+busybox --install -s /bin
+ip address add 10.0.2.15/24 dev eth0; ip link set eth0 up; stty -echo
+echo "ended 0"
+while read -r line; do eval "$line"; echo "ended $?"; done
+"""
+
+
+def build(directory: Path) -> None:
+    """Make `initramfs`, and `root`, an ext4 image."""
+    need(
+        "qemu-system-x86_64=qemu-system-x86", "busybox", "sqlite3", "nvme=nvme-cli", "mke2fs=e2fsprogs", "dpkg-deb=dpkg"
+    )
+    if not KERNEL.exists():  # unpacked, and not installed: it must not become this machine's kernel
+        (package,) = re.findall(r"Depends: (\S+)", run("apt-cache", "depends", "linux-image-cloud-amd64"))
+        run("sh", "-c", f"cd {directory} && apt-get download {package} && dpkg-deb -x *.deb kernel")
+        KERNEL.parent.mkdir(exist_ok=True)
+        shutil.move(directory / "kernel", KERNEL)
+    early = _tree(directory / "early", INIT, "busybox")
+    for number, module in enumerate(dict.fromkeys(file for name in MODULES for file in _with_dependencies(name))):
+        shutil.copy(module, early / f"modules/{number:02}.ko")
+    run("sh", "-c", f"cd {early} && find . | busybox cpio -o -H newc > ../initramfs")
+    late = _tree(directory / "late", ON_THE_VOLUME, "busybox", "sqlite3", "nvme")
+    run("mke2fs", "-t", "ext4", "-b", 4096, "-d", late, directory / "root", "64M")
+
+
+def _tree(root: Path, init: str, *programs: str) -> Path:
+    for name in ("bin", "dev", "proc", "sys", "root", "modules"):
+        (root / name).mkdir(parents=True)
+    for program in map(shutil.which, programs):
+        shutil.copy(str(program), root / "bin")
+        for library in re.findall(r"\s/(\S+) \(", run("ldd", program, codes=(0, 1))):
+            (root / library).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(f"/{library}", root / library)
+    (root / "init").write_text(init)
+    (root / "init").chmod(0o755)
+    return root
+
+
+def _with_dependencies(name: str) -> Iterator[Path]:
+    """The files of a module in the order of loading; none if it is built in."""
+    for file in KERNEL.rglob(f"{name}.ko"):
+        for needed in re.findall(rb"depends=([\w,-]*)\0", file.read_bytes())[0].decode().split(","):
+            yield from _with_dependencies(needed)
+        yield file
+
+
+class Guest:
+    """The console of a running guest."""
+
+    def __init__(self, process: subprocess.Popen[str]) -> None:
+        self.process = process
+
+    def type(self, line: str) -> None:
+        print(line, file=self.process.stdin, flush=True)
+
+    def read_until(self, pattern: str) -> str:
+        """All output up to a line that has this pattern."""
+        output = ""
+        for line in self.process.stdout or ():
+            output += line
+            if re.search(pattern, line):
+                return output
+        raise AssertionError(f"the guest has ended:\n{output}")
+
+    def run(self, line: str) -> str:
+        """The output of a shell command, which must succeed."""
+        self.type(line)
+        output = self.read_until(r"ended \d+$")
+        assert output.endswith("ended 0\n"), f"{line}\n{output}\n{self.run('dmesg | tail -n 20')}"
+        return output
+
+
+@contextmanager
+def booted(directory: Path, root_uri: str) -> Iterator[Guest]:
+    """Boot with this root device. The guest loses power at the end."""
+    command = (
+        "qemu-system-x86_64 -accel tcg -m 256 -nodefaults -display none -serial stdio -no-reboot "
+        f"-kernel {next(KERNEL.glob('boot/vmlinuz*'))} -initrd {directory}/initramfs "
+        f"-drive file={root_uri},format=raw,if=virtio -netdev user,id=net -device virtio-net-pci,netdev=net,romfile="
+    )
+    options = ("-append", "console=ttyS0 loglevel=1 panic=-1 mitigations=off cryptomgr.notests no_timer_check")
+    with subprocess.Popen(
+        [*command.split(), *options], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+    ) as qemu:
+        watchdog = threading.Timer(LIFE_S, qemu.kill)
+        watchdog.start()
+        try:
+            guest = Guest(qemu)
+            guest.read_until("ended 0")
+            yield guest
+        finally:
+            watchdog.cancel()
+            qemu.kill()
