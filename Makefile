@@ -75,7 +75,7 @@ clients: .venv/.ready  ## S3 clients (CLIENT=boto3: one): 2,000 files, 1 GiB; on
 engines: .venv/.ready  ## engines that live on S3 (SlateDB, Icechunk, delta-rs, Lance, Databend), with large jobs
 	CLIENT_JOBS=full $(BIN)/pytest -m clients -s integration/test_engines.py
 
-volumes: .venv/.ready  ## block volumes: 1,000 simulated clusters, every mutant, and all of iscsi-test-cu
+volumes: .venv/.ready  ## block volumes: 1,000 simulated clusters, every mutant, all of iscsi-test-cu (30 minutes)
 	$(BIN)/tracegen volumes --seeds 1..1000
 	for mutant in tracegen/mutants/volumes/*.toml; do $(BIN)/tracegen volumes --mutant "$$mutant" || exit 1; done
 	CLIENT_JOBS=full $(BIN)/pytest -m clients integration/block/test_closed.py

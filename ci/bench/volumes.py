@@ -70,11 +70,31 @@ def peers(nodes: BlockNodes, stack: ExitStack) -> Iterator[tuple[str, str]]:
         yield name, uri
 
 
-def requests_per_s(uri: str, job: str) -> float:
+def fio(uri: str, job: str) -> tuple[float, int]:
+    """Requests a second, and in all."""
     options = f"--name=job --ioengine=nbd --uri={uri} --time_based --runtime={JOB_S} --refill_buffers"
     output = run("fio", "--output-format=json", *options.split(), *job.split())
     (result,) = json.JSONDecoder().raw_decode(output, output.index("{"))[0]["jobs"]
-    return float(result["read"]["iops"] + result["write"]["iops"])
+    counted = result["read" if "--rw=read" in job else "write"]
+    return counted["iops"], counted["total_ios"]
+
+
+def cpu_ms(nodes: BlockNodes) -> float:
+    """The CPU time of all nodes so far."""
+    fields = (Path(f"/proc/{nodes.pid(node)}/stat").read_text().split()[13:15] for node in nodes.names)
+    return 1000 * sum(int(ticks) for pair in fields for ticks in pair) / os.sysconf("SC_CLK_TCK")
+
+
+def compare(nodes: BlockNodes, uris: dict[str, str]) -> None:
+    print(f"{'requests a second':30}", *(f"{name:>9}" for name in uris), " nodes' CPU ms a request: volume, s3backer")
+    for title, job in JOBS.items():
+        rates, costs_ms = [], {}
+        for name, uri in uris.items():
+            before_ms = cpu_ms(nodes)
+            rate, count = fio(uri, job)
+            rates.append(f"{rate:9,.1f}")
+            costs_ms[name] = (cpu_ms(nodes) - before_ms) / count
+        print(f"{title:30}", *rates, f"{costs_ms['amberio']:9.2f} {costs_ms['s3backer']:9.2f}", flush=True)
 
 
 def snapshots(nodes: BlockNodes) -> None:
@@ -118,9 +138,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as root, running(nodes := BlockNodes(Path(root), 3)), ExitStack() as stack:
         nodes.do(f"volumes create bench {SIZE_BYTES}")
         uris = {"amberio": nodes.nbd("bench"), **dict(peers(nodes, stack))}
-        print(f"{'requests a second':30}" + "".join(f"{name:>10}" for name in uris))
-        for title, job in JOBS.items():
-            print(f"{title:30}" + "".join(f"{requests_per_s(uri, job):10,.0f}" for uri in uris.values()), flush=True)
+        compare(nodes, uris)
         snapshots(nodes)
         if os.environ.get("BOOT"):
             boot(Path(root), uris)

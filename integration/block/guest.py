@@ -49,7 +49,7 @@ def build(directory: Path) -> None:
 
 
 def _tree(root: Path, init: str, *programs: str) -> Path:
-    for name in ("bin", "dev", "proc", "sys", "root", "modules"):
+    for name in ("bin", "dev", "proc", "sys", "root", "srv", "modules"):
         (root / name).mkdir(parents=True)
     for program in map(shutil.which, programs):
         shutil.copy(str(program), root / "bin")

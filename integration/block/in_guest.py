@@ -25,9 +25,9 @@ def built(nodes: BlockNodes, tmp_path_factory: pytest.TempPathFactory) -> Path:
 def test_a_guest_on_a_clone_loses_power_with_its_gateway_and_no_committed_row(nodes: BlockNodes, built: Path) -> None:
     nodes.do("snapshots clone linux@installed database")
     with booted(built, nodes.nbd("database")) as guest:
-        guest.run("sqlite3 /root/db 'pragma journal_mode=wal; create table rows(content)'")
+        guest.run("sqlite3 /srv/db 'pragma journal_mode=wal; create table rows(content)'")
         insert = "pragma synchronous=full; insert into rows values(randomblob(9000)); select 'row', count(*) from rows;"
-        guest.type(f'yes "{insert}" | sqlite3 /root/db')
+        guest.type(f'yes "{insert}" | sqlite3 /srv/db')
         output = guest.read_until(r"row\|150$")
         nodes.kill("n1")
         guest.process.kill()
@@ -37,8 +37,8 @@ def test_a_guest_on_a_clone_loses_power_with_its_gateway_and_no_committed_row(no
     run("e2fsck", "-p", "-E", "journal_only", built / "after")
     run("e2fsck", "-fn", built / "after")
     (built / "files").mkdir()
-    run("debugfs", "-R", f"rdump /root {built}/files", built / "after")
-    with closing(sqlite3.connect(built / "files/root/db")) as database:
+    run("debugfs", "-R", f"rdump /srv {built}/files", built / "after")
+    with closing(sqlite3.connect(built / "files/srv/db")) as database:
         assert database.execute("pragma integrity_check").fetchall() == [("ok",)]
         (count,) = database.execute("select count(*) from rows").fetchone()
     assert count >= max(map(int, re.findall(r"row\|(\d+)", output)))

@@ -1,10 +1,10 @@
-"""`tracegen block` against real nodes that are killed, frozen and cut off; TLC replays what the nodes did."""
+"""`tracegen block` against real nodes that are killed, cut off or lose power; TLC replays what the nodes did."""
 
 import asyncio
 import json
-import os
-import signal
+from contextlib import AsyncExitStack
 from functools import partial
+from itertools import permutations
 from pathlib import Path
 
 import pytest
@@ -14,58 +14,83 @@ from checker.verify import Options, verify
 from integration.block.nodes import BlockNodes
 from integration.cluster import running
 from integration.packages import need
+from tracegen.backend.proxy import HOST, LoopbackWire, Proxy
 from tracegen.backend.sim.volumes import MANIFEST
 from tracegen.block.iscsi import IscsiDevice
 from tracegen.block.nbd import NbdDevice
 from tracegen.block.run import Plan, Run
+from tracegen.disk.power import powered_disk
+from tracegen.errors import HarnessError
+from tracegen.places import RunPlaces
 
 pytestmark = pytest.mark.deep
 
 
 class Faults:
-    """Each is a way to end a round. `gateway` is the node that clients connect to next."""
+    """Nodes on disks that can lose power, and links that can be cut. Clients connect to `gateway` next."""
 
     def __init__(self, nodes: BlockNodes) -> None:
         self.nodes = nodes
         self.gateway = "n1"
+        (places := RunPlaces(nodes.root)).make()
+        self._disks = [powered_disk(places, node) for node in nodes.names]
+        self._wires = {pair: LoopbackWire(*pair) for pair in permutations(nodes.names, 2) if "n1" in pair}
 
-    def kill_the_gateway(self) -> None:
-        self.nodes.kill("n1")
+    async def start(self, stack: AsyncExitStack) -> None:
+        for disk in self._disks:
+            stack.push_async_callback(disk.unmount)
+            try:
+                await disk.mount()
+            except HarnessError as error:
+                pytest.skip(str(error))
+        self.nodes.routes = routes = {node: {} for node in self.nodes.names}
+        for (source, target), wire in self._wires.items():
+            await (proxy := Proxy(wire, self._wires[target, source], (HOST, self.nodes.ports[target]))).open()
+            stack.callback(proxy.close)
+            routes[source][target] = "{}:{}".format(*proxy.address)
+        stack.callback(self.nodes.close)
+        await asyncio.to_thread(self.nodes.start)
+
+    async def cut_the_gateway_off(self) -> None:
+        for wire in self._wires.values():
+            wire.stall()
         self.gateway = "n2"
 
-    def kill_another_node(self) -> None:
-        self.nodes.start("n1")
+    async def deliver_what_was_held_back(self) -> None:
+        for wire in self._wires.values():
+            wire.open()
+
+    async def kill_another_node(self) -> None:
         self.nodes.kill("n3")
 
-    def freeze_the_gateway(self) -> None:
-        """It keeps its cache and its requests in flight, and the others hear nothing of it, as in a partition."""
-        self.nodes.start("n3")
-        os.kill(self.nodes.pid("n2"), signal.SIGSTOP)
-        self.gateway = "n3"
-
-    def thaw_the_former_gateway(self) -> None:
-        os.kill(self.nodes.pid("n2"), signal.SIGCONT)
-
-    def kill_all(self) -> None:
+    async def cut_all_power(self) -> None:
+        for disk in self._disks:
+            disk.hold()
         self.nodes.close()
-        self.nodes.start()
-        self.gateway = "n1"
+        for disk in self._disks:
+            await disk.cut()
+        await asyncio.to_thread(self.nodes.start)
+
+    async def kill_the_gateway(self) -> None:
+        self.nodes.kill(self.gateway)
+        self.gateway = "n3"
 
 
 def test_a_volume_keeps_its_promises_and_its_trace_is_a_behaviour_of_the_spec(tmp_path: Path) -> None:
     (directory := tmp_path / "run").mkdir()
     faults = Faults(nodes := BlockNodes(tmp_path, 3, volumes={"trace_file": str(directory / "volumes.ndjson")}))
-    waiting = [faults.kill_the_gateway, faults.kill_another_node, faults.freeze_the_gateway]
-    waiting += [faults.thaw_the_former_gateway, faults.kill_all]
+    waiting = [faults.cut_the_gateway_off, faults.deliver_what_was_held_back, faults.kill_another_node]
+    waiting += [faults.cut_all_power, faults.kill_the_gateway]
+    plan = Plan(rounds=len(waiting), requests=80, blocks=32, patience_s=180)
+    run = Run(plan, lambda: NbdDevice.connect(nodes.nbd("disk", faults.gateway)), lambda: waiting.pop(0)())
 
-    async def crash() -> None:
-        waiting.pop(0)()  # blocks the clients, so that the trace does not grow while a node starts
+    async def carry_out() -> None:
+        async with AsyncExitStack() as stack:
+            await faults.start(stack)
+            await asyncio.to_thread(nodes.ask_as, "root", "PUT", "/_admin/v1/volumes/disk?size_bytes=1048576", b"")
+            await run.carry_out()
 
-    plan = Plan(rounds=len(waiting), requests=100, blocks=32, patience_s=180)
-    run = Run(plan, lambda: NbdDevice.connect(nodes.nbd("disk", faults.gateway)), crash)
-    with running(nodes):
-        nodes.do("volumes create disk 1G")
-        asyncio.run(run.carry_out())
+    asyncio.run(carry_out())
     run.load.save(directory / "history.ndjson")
     (directory / "run.json").write_text(json.dumps({"manifest": MANIFEST}))
     verdict = verify(directory, Options(jvms=1))
@@ -77,7 +102,8 @@ def test_by_iscsi_every_answered_write_survives_the_node(tmp_path: Path) -> None
     nodes = BlockNodes(tmp_path, 1)
 
     async def crash() -> None:
-        Faults(nodes).kill_all()
+        nodes.kill("n1")
+        nodes.start()
 
     run = Run(Plan(rounds=2, patience_s=180), partial(IscsiDevice.connect, nodes.iscsi("disk")), crash)
     with running(nodes):

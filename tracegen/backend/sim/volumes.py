@@ -10,7 +10,7 @@ import contextlib
 import dataclasses
 import itertools
 import random
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from typing import Final
 
 import msgspec
@@ -71,7 +71,7 @@ def simulate_volume(seed: int, places: RunPlaces) -> Outcome:
         except (Stuck, HarnessError) as error:
             run.problems.append(str(error))
         finally:
-            problems, events = [*run.problems, *loop.errors], b"".join(run.events)
+            problems, events = [*run.problems, *loop.errors, *_forks(run.events)], b"".join(run.events)
             cluster.close()
             loop.let_go()
     history = run.load.history
@@ -80,6 +80,16 @@ def simulate_volume(seed: int, places: RunPlaces) -> Outcome:
     places.run.write_bytes(msgspec.json.encode({"manifest": MANIFEST, "seed": seed, "problems": problems}))
     found = [f"{fault.key}: {fault.text}" for fault in judge(history, OF_VOLUMES)] + problems
     return Outcome(seed, found, sum(each.return_us is not None for each in history), events.count(b'"Claim"'), run.bit)
+
+
+def _forks(events: Sequence[bytes]) -> Iterator[str]:
+    """The guard of the spec's Land, for the many runs that TLC does not replay: clients seldom notice a fork."""
+    epochs: dict[tuple[str, int], int] = {}
+    for event in map(msgspec.json.decode, events):
+        if event["event"] == "Land":
+            first = epochs.setdefault((event["journal"], event["number"]), event["epoch"])
+            if first != event["epoch"]:
+                yield f"two writers: record {event['number']} has landed in the epochs {first} and {event['epoch']}"
 
 
 class _Device:
