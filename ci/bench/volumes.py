@@ -98,6 +98,7 @@ def compare(nodes: BlockNodes, uris: dict[str, str]) -> None:
 
 
 def snapshots(nodes: BlockNodes) -> None:
+    nodes.do("volumes compact bench")  # ends with a checkpoint, as a few quiet seconds would
     times_ms = []
     for number in range(SNAPSHOTS):
         began_s = time.monotonic()
@@ -135,6 +136,8 @@ def boot(root: Path, uris: dict[str, str]) -> None:
 
 def main() -> None:
     need("fio", "nbdkit", "qemu-nbd=qemu-utils", "nbdinfo=libnbd-bin", "s3backer")
+    asyncio.run(map_size(MIB, 1024 * MIB))
+    asyncio.run(map_size(4096, 16 * MIB))
     with tempfile.TemporaryDirectory() as root, running(nodes := BlockNodes(Path(root), 3)), ExitStack() as stack:
         nodes.do(f"volumes create bench {SIZE_BYTES}")
         uris = {"amberio": nodes.nbd("bench"), **dict(peers(nodes, stack))}
@@ -142,5 +145,3 @@ def main() -> None:
         snapshots(nodes)
         if os.environ.get("BOOT"):
             boot(Path(root), uris)
-    asyncio.run(map_size(MIB, 1024 * MIB))
-    asyncio.run(map_size(4096, 16 * MIB))
