@@ -15,6 +15,7 @@ from impl.api.grpc.call import USER_METADATA, Call
 from impl.api.grpc.gateway import Gateway, Reply, S3Request, StreamedBody
 from impl.api.grpc.schema import Message
 from impl.api.grpc.statuses import Refused
+from impl.api.http.render import HEADER_NAME
 from impl.api.s3 import versions
 from impl.errors import InvalidArgument, TooLarge
 
@@ -24,7 +25,6 @@ Fields = dict[str, Any]
 
 PAGE_MAX: Final = 1000
 HEADS_AT_ONCE: Final = 16
-_HEADER_NAME: Final = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 _WRITE_ID: Final = re.compile(r"[ -~]{1,100}")
 
 
@@ -186,7 +186,7 @@ def _user_headers(metadata: Mapping[str, str]) -> dict[str, str]:
     headers: dict[str, str] = {}
     for name in sorted(metadata):
         header = USER_METADATA + name.lower()
-        if not _HEADER_NAME.fullmatch(name) or header in headers:
+        if not HEADER_NAME.fullmatch(name) or header in headers:
             raise InvalidArgument(f"metadata has the name {name[:80]!r}; use distinct names that HTTP headers can have")
         headers[header] = metadata[name]
     return headers

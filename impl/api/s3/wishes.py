@@ -14,6 +14,7 @@ from typing import Final
 
 import msgspec
 
+from impl.api.http.render import HEADER_NAME
 from impl.api.s3.wire.errors import (
     InvalidArgument,
     InvalidRequest,
@@ -189,4 +190,7 @@ def moved_to_query(arguments: Mapping[str, str]) -> dict[str, str]:
         for name, value in arguments.items()
         if name[:6].lower() == "x-amz-" or (is_version_2 and name.lower() == "content-type")
     }
+    for name in found:
+        if not HEADER_NAME.fullmatch(name):
+            raise InvalidArgument(f"The argument {name[:80]!r} stands for a header; give it a name that one can have.")
     return {name: header_text(value) for name, value in found.items() if name not in _NOT_HEADERS}

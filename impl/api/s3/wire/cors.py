@@ -4,10 +4,10 @@ The first matching rule applies (Fetch standard, CORS protocol; S3's CORSConfigu
 lower case.
 """
 
-import re
 from collections.abc import Sequence
 from typing import Final
 
+from impl.api.http.render import HEADER_NAME
 from impl.api.s3.wire.errors import BadRequest, CorsForbidden, InvalidRequest, MalformedXML
 from impl.api.s3.wire.shapes import CorsRule
 
@@ -19,7 +19,6 @@ PATTERNS_MAX: Final = 1000
 """AllowedOrigin and AllowedHeader entries in all rules of a bucket: anyone's preflight is compared with all of them."""
 REQUESTED_HEADERS_MAX: Final = 100
 
-_TOKEN: Final = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 _VARY: Final = ("vary", "Origin, Access-Control-Request-Headers, Access-Control-Request-Method")
 
 
@@ -43,7 +42,7 @@ def check_rules(rules: Sequence[CorsRule]) -> None:
             if header.count("*") > 1:
                 raise InvalidRequest(f'AllowedHeader "{header[:200]}" can not have more than one wildcard.')
         for header in rule.expose_headers:
-            if "*" in header or not _TOKEN.fullmatch(header):
+            if "*" in header or not HEADER_NAME.fullmatch(header):
                 raise InvalidRequest(f'ExposeHeader "{header[:200]}" is not the name of a header.')
         if rule.id is not None and len(rule.id) > ID_CHARS_MAX:
             raise InvalidRequest(f"The ID of a CORSRule has {len(rule.id)} characters; use up to {ID_CHARS_MAX}.")
@@ -108,7 +107,7 @@ def _matching_origin(rule: CorsRule, origin: str) -> str | None:
 
 
 def _allows_header(rule: CorsRule, name: str) -> bool:
-    return bool(_TOKEN.fullmatch(name)) and any(_matches(one.lower(), name) for one in rule.allowed_headers)
+    return bool(HEADER_NAME.fullmatch(name)) and any(_matches(one.lower(), name) for one in rule.allowed_headers)
 
 
 def _matches(pattern: str, text: str) -> bool:
