@@ -19,6 +19,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from impl.errors import BadSeal, KeyUnavailable
 from impl.keys.settings import DEFAULT_KEY, EncryptionSettings, KeySettings
+from impl.model import ENVELOPE
 
 SEALED: Final = re.compile(r"amk1\.(?P<key_id>[0-9a-f]{16})\.(?P<ciphertext>[A-Za-z0-9_-]+={0,2})")
 _KEY_BYTES: Final = 64
@@ -75,6 +76,15 @@ class MasterKeys:
         if (key := self.by_id.get(parsed["key_id"])) is None:
             raise KeyUnavailable(f"this node lacks the master key {parsed['key_id']}; add it to encryption.keys")
         return key
+
+
+def key_ids_in(name: str, value: str) -> set[str]:
+    """The keys that an attribute needs if it is an envelope, or one sealed secret and nothing else.
+
+    Any other attribute may quote a client, who can make a tag or a policy look like a secret.
+    """
+    is_ours = name == ENVELOPE or SEALED.fullmatch(value)
+    return {found["key_id"] for found in SEALED.finditer(value)} if is_ours else set()
 
 
 def configured(settings: EncryptionSettings, cluster_secret: str) -> MasterKeys:

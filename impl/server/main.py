@@ -202,12 +202,14 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
     directory = Directory(node.node, keys.ring, cluster_keys, RealClock(), RealRandom())
     admin = Administration(settings, cluster, node, NodeProcess(start.shared.configuration, reloads, stop), directory)
     try:
-        rotation = Rotation(node.node, cluster_keys, RealClock(), settings.encryption.rotation_grace_s)
+        writers = Writers(node.node, settings.s3.rules)
+        rotation = Rotation(
+            node.node, cluster_keys, RealClock(), settings.encryption.rotation_grace_s, writers.outboxes
+        )
         node.collectors += (rotation,)
         reloads.register("master keys", _master_keys, rotation.take_over, covers=("encryption.keys",))
         vault = None if settings.encryption.vault is None else Vault(settings.encryption.vault)
         encryption = Encryption(node.node, cluster_keys, RealRandom(), vault)
-        writers = Writers(node.node, settings.s3.rules)
         api = NativeApi(node.node, encryption, writers)
         verifier = Verifier(keys.ring, settings.s3.region, settings.s3.simple_keys, settings.s3.signature_v2, directory)
         iam = IamApi(node.node, verifier, settings.access.oidc_issuers)

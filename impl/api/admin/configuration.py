@@ -22,7 +22,7 @@ from impl.api.walking import walk
 from impl.doors import Random
 from impl.errors import InvalidArgument
 from impl.keys.cluster_keys import ClusterKeys
-from impl.keys.master import SEALED
+from impl.keys.master import key_ids_in
 from impl.model import BUCKETS_START, Attributes, Head
 from impl.protocol.change import Condition
 
@@ -91,7 +91,7 @@ class ConfigurationAdmin:
                 raise InvalidArgument(f"{path[:100]!r} is no part of a configuration; nothing was restored")
             if path.startswith(BUCKETS_START):
                 _bucket_in(path, saved)
-            needed = {sealed["key_id"] for _, text in saved.attributes for sealed in SEALED.finditer(text)}
+            needed = {key_id for pair in saved.attributes for key_id in key_ids_in(*pair)}
             if missing := needed - self._keys.keys.by_id.keys():
                 raise InvalidArgument(
                     f"the backup needs the master keys {', '.join(sorted(missing))}; add them, or the former "
@@ -119,13 +119,14 @@ class ConfigurationAdmin:
         may_write = head is None or asked.replace
         if asked.dry_run or not may_write:
             return _result(head, may_write)
+        resealed = {name: await self._keys.resealed(text) for name, text in saved.attributes if key_ids_in(name, text)}
         written = await self._node.write(
             path,
             await self._node.store(path, WholeBody(saved.body)),
             condition=Condition("absent") if head is None else Condition("generation_is", generation=head.generation),
             write_id=None,
             content_type="",
-            attributes=tuple([(name, await self._keys.resealed(text)) for name, text in saved.attributes]),
+            attributes=tuple((dict(saved.attributes) | resealed).items()),
         )
         return _result(head, written.outcome != "refused")
 

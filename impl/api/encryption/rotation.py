@@ -14,11 +14,12 @@ from prometheus_client.registry import Collector
 
 from impl import metrics
 from impl.api.node_face import ObjectNode
+from impl.api.outbox.registers import Outboxes
 from impl.background import BackgroundTask
 from impl.doors import Clock
 from impl.errors import BadSeal, InvalidArgument, KeyUnavailable, NoQuorum, NotReady, Overloaded
 from impl.keys.cluster_keys import Canary, ClusterKeys, State, Use
-from impl.keys.master import SEALED, MasterKeys
+from impl.keys.master import MasterKeys, key_ids_in
 from impl.model import CONTROL_START, ENVELOPE, UPLOADS_START, Attributes
 from impl.protocol.change import Condition
 
@@ -32,7 +33,10 @@ log = structlog.get_logger(__name__)
 class Rotation(Collector):
     """`task` reads the canary at the start, after a reload, and on request. `grace_s` outlasts any write."""
 
-    def __init__(self, node: ObjectNode, keys: ClusterKeys, clock: Clock, grace_s: float) -> None:
+    def __init__(
+        self, node: ObjectNode, keys: ClusterKeys, clock: Clock, grace_s: float, outboxes: Outboxes | None = None
+    ) -> None:
+        self._outboxes = outboxes or Outboxes(node)
         self.keys = keys
         self.task = BackgroundTask("master keys", self.look, self._rest, rests_first=False)
         self.resealed = 0
@@ -116,6 +120,8 @@ class Rotation(Collector):
         for path, head in page.items:
             for version in head.versions:
                 if _sealed_by(key_ids, path, version.attributes):
+                    if head.older:  # many amends would push an unconfirmed change out of the head's recent writes
+                        await self._outboxes.update(path)
                     await self._reseal(path, version.id, key_ids)
         self._left[prefix] = page.next_after
         if page.next_after is None:
@@ -148,7 +154,7 @@ class Rotation(Collector):
 def _sealed_by(key_ids: Collection[str], path: str, attributes: Attributes) -> Attributes:
     """The attributes that need one of these keys. A client's metadata never does, whatever it looks like."""
     ours = (pair for pair in attributes if pair[0] == ENVELOPE or path.startswith(CONTROL_START))
-    return tuple(pair for pair in ours if any(found["key_id"] in key_ids for found in SEALED.finditer(pair[1])))
+    return tuple(pair for pair in ours if not key_ids_in(*pair).isdisjoint(key_ids))
 
 
 def _moved(canary: Canary, key_ids: Collection[str], state: State) -> Canary:

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any
 
 import pytest
@@ -10,10 +11,13 @@ from impl.api.encryption import rotation
 from impl.api.encryption.envelope import Method
 from impl.api.encryption.service import WHOLE, Encryption
 from impl.api.http.body import WholeBody
+from impl.api.outbox.entries import Delivery, Entry, Origin
+from impl.api.outbox.registers import Outboxes
 from impl.api.tests.double import NodeDouble, Written
 from impl.doors import RealClock, RealRandom
 from impl.errors import KeyUnavailable, NoQuorum
 from impl.keys.tests.rig import keys_of
+from impl.model import CONTROL_START, RECENT_WRITES_MAX, Stored
 from impl.protocol.change import NO_CONDITION
 
 Step = Callable[[], Awaitable[object]]
@@ -126,3 +130,29 @@ def test_a_pass_that_fails_retires_nothing_and_is_resumed(rig: Rig) -> None:
         rig.read("a")
     asyncio.run(rig.rotation.look())
     assert rig.read("a") == b"first"
+
+
+@pytest.mark.parametrize("planted", ["{sealed}", "{sealed:.30}", "{sealed} amk1.0123456789abcdef.AAAA"])
+def test_what_a_tenant_writes_into_its_records_is_not_taken_for_a_secret(rig: Rig, planted: str) -> None:
+    path, sealed = CONTROL_START + "account", asyncio.run(rig.rotation.keys.seal(b"secret", ""))
+    kept = (("key", sealed), ("journal", f'["{planted.format(sealed=sealed)}"]'))
+    stored = Stored(b"", (), 0, "")
+    asyncio.run(rig.write(path, stored, condition=NO_CONDITION, write_id=None, content_type="", attributes=kept))
+    asyncio.run(rig.rotate())
+    (_, key), journal = rig.heads[path].attributes
+    assert (keys_of(rig, "new").open(key, ""), journal) == (b"secret", kept[1])
+
+
+def test_a_change_whose_node_died_is_still_reported_after_many_versions_are_resealed(rig: Rig) -> None:
+    async def story() -> None:
+        outboxes, head = Outboxes(rig), rig.heads["a"]
+        write = partial(rig.write, "a", Stored(b"", (), 0, ""), condition=NO_CONDITION, content_type="", versioned=True)
+        for number in range(RECENT_WRITES_MAX):
+            await write(write_id=str(number), attributes=head.attributes)
+        entry = Entry("id", "unanswered", "ObjectCreated:Put", 0, "", Origin(""), (Delivery("hook", "rule"),))
+        await outboxes.update("a", lambda _: (entry,))
+        await write(write_id=entry.write_id)
+        await rig.rotate()
+        assert await outboxes.abandon("a", entry)
+
+    asyncio.run(story())
