@@ -104,6 +104,8 @@ class ConfigurationAdmin:
             wanted = replace(wanted, creation_id=token)  # a request to the deleted bucket must not reach this one
         else:
             found = buckets.of_head(wanted.name, head)
+            if found.owner not in ("", wanted.owner) and not found.is_same(wanted):
+                return "different"  # another account has taken the name, and the objects are its own
             wanted = replace(wanted, etag=found.etag, creation_id=found.creation_id, created_ms=found.created_ms)
             if wanted == found:
                 return "same"
