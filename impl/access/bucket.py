@@ -124,6 +124,11 @@ class Bucket(msgspec.Struct, frozen=True):
         """Whether ACLs are in force, both its own and those of its objects."""
         return self.documents.ownership != "BucketOwnerEnforced"
 
+    @property
+    def protections(self) -> object:
+        """A value that changes with the settings that decide who may act here, and whether deletes are final."""
+        return self.owner, self.acl, self.documents.policy, self.blocked, self.has_acls, self.versioning
+
     def is_same(self, other: "Bucket") -> bool:
         """Whether the other is the same bucket, perhaps at another time. A deleted and recreated one is not."""
         return (self.name, self.creation_id) == (other.name, other.creation_id)

@@ -53,6 +53,11 @@ class Principal:
         return frozenset(key for policy in self.all_policies for key in policy.keys)
 
     @property
+    def rights(self) -> object:
+        """A value that changes if anything does that decisions about it depend on."""
+        return self.names, self.context, self.policies, self.limits, self.is_root, self.is_operator
+
+    @property
     def is_account(self) -> bool:
         """Whether it has all the rights of its account."""
         return self.policies is None and not self.limits

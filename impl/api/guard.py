@@ -7,6 +7,7 @@ ACLs of single objects apply to S3 only, and of their tags the worst is assumed.
 """
 
 from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import Final, Protocol
 from urllib.parse import unquote_plus
 
@@ -23,6 +24,7 @@ from impl.api import arguments
 from impl.api.http.body import BodyStream, require_digest
 from impl.api.http.exchange import Answer, Handler, Operation, Request, Right, RightOf
 from impl.api.http.routes import Route
+from impl.api.late_documents import check_again_at_end
 from impl.api.node_face import Made, Node
 from impl.api.quotas import Quotas
 from impl.api.rights import BLOBS
@@ -107,6 +109,9 @@ class Guard:
             now_s = self._clock.now_ms() / 1000
             verified = await self.verifier.verify(request.method, request.path, request.query, request.headers, now_s)
             request.signed_by(verified.identity)
+            if name not in _WRITES and isinstance(request.body, BodyStream):
+                head = request.method, request.path, request.query, request.headers
+                check_again_at_end(request, partial(self.verifier.verify, *head, now_s), self._node)
             if verified.identity.root:
                 _check_body(request, verified.payload)
                 return await handle(request)

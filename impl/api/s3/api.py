@@ -3,6 +3,7 @@
 S3 serves every URL that does not start with the prefix of another API. `routing.py` finds the operation.
 """
 
+from functools import partial
 from typing import Final
 from urllib.parse import unquote
 
@@ -13,6 +14,7 @@ from impl.access.credentials import KeyRing
 from impl.api.encryption.service import Encryption
 from impl.api.http.exchange import Answer, Handler, Operation, Request, error_answer
 from impl.api.http.routes import Route
+from impl.api.late_documents import check_again_at_end
 from impl.api.node_face import ObjectNode
 from impl.api.s3.access import Access, Admitted, Place, checked_view
 from impl.api.s3.bucket.bucket_guard import BucketGuard
@@ -181,7 +183,10 @@ class S3Api:
         if row.place == FORM:
             call = await self._form_call(request, about)
         else:
-            call = Call(request, about, arguments, headers, await self._verified(request))
+            now_s = self._clock.now_ms() / 1000
+            call = Call(request, about, arguments, headers, await self._verified(request, now_s))
+            if request.body and row.action != "s3:PutObject":
+                check_again_at_end(request, partial(self._verified, request, now_s), self._node)
         request.signed_by(call.verified.identity)
         given = call.headers
         if row.name in locks.IN_DOCUMENT:
@@ -199,9 +204,8 @@ class S3Api:
             raise admitted.masked(error) from None
         return Answer(served.status, served.headers + charge, served.body, served.length) if charge else served
 
-    async def _verified(self, request: Request) -> Verified:
+    async def _verified(self, request: Request, now_s: float) -> Verified:
         self._require_keys()
-        now_s = self._clock.now_ms() / 1000
         domains = self._settings.domains
         bucket = bucket_of_host(request.header(b"host") or "", domains) if domains else None
         resource = request.path if bucket is None else f"/{bucket}{request.path}"

@@ -20,6 +20,8 @@ from impl.model import Attributes
 from impl.protocol.retention import Lock, lock_of, with_lock
 from impl.rules.object_lock import LegalHold, Retention
 
+DOCUMENT_BYTES_MAX: Final = 4096
+"""A lock is read before its request is authorised, so anybody can send one."""
 IN_DOCUMENT: Final = frozenset({"PutObjectRetention", "PutObjectLegalHold"})
 """The operations that have the lock in their body. They are admitted and served after `with_document`."""
 
@@ -69,6 +71,7 @@ def retention_of(lock: Lock) -> Retention:
 
 async def with_document(call: Call) -> Call:
     """The call with the lock in its body as headers, where the conditions of policies see it. Raises MalformedXML."""
+    call = replace(call, read_ahead=await call.body().read_all(DOCUMENT_BYTES_MAX))
     if "legal-hold" in call.arguments:
         hold = await documents.read_as(call, LegalHold)
         return replace(call, headers={**call.headers, lock_headers.HOLD: hold.status})
