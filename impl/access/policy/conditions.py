@@ -88,6 +88,8 @@ class Condition(msgspec.Struct, frozen=True, eq=False):
         if self.if_exists or self.has_variables or self.quantifier == _FOR_ALL or self.operator not in _TESTS:
             return False
         if self.key in _NAMING_CALLERS:
+            if "anonymous" in map(str.casefold, self.values):  # the id and the account of everybody without a key
+                return False
             return self.operator.startswith(("String", "Arn")) and {"*", "?"}.isdisjoint("".join(self.values))
         networks = [_network(value) for value in self.values] if self.operator == "IpAddress" else [None]
         return self.key == "aws:sourceip" and all(

@@ -94,6 +94,8 @@ class Rules:
             )
         self._check_target(call, wanted.target, replicas=True)
         if not _may_all(call):
+            if call.verified.identity.owner != call.found.owner:
+                raise errors.AccessDenied("Access Denied: only the account that owns the bucket can pass its role")
             role = f"arn:aws:iam::{account_id(call.found.owner)}:role/{wanted.target}"
             require(call.verified.identity, "iam:PassRole", role, self._properties(call))
         return await self._configuration.put_documents(call, 200, replication=wanted)
