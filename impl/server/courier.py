@@ -97,6 +97,9 @@ def _signed(target: Target, method: str, url: str, headers: Mapping[str, str], s
         def payload(self, request: AWSRequest) -> str:
             return sha256
 
+        def _header_value(self, value: str) -> str:
+            return b" ".join(value.encode().split()).decode()  # botocore would also fold the spaces beyond ASCII
+
     texts = {name: value.encode("latin-1", "replace").decode(errors="replace") for name, value in headers.items()}
     request = AWSRequest(method, url, texts | {"host": url.split("/")[2]})
     OfStream(Credentials(target.access_key_id, target.secret_access_key), "s3", target.region).add_auth(request)

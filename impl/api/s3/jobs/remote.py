@@ -25,6 +25,7 @@ _EMPTY: Final = Body.of(b"")
 _FINAL_CODES: Final = frozenset((
     "EntityTooLarge", "EntityTooSmall", "InvalidArgument", "InvalidRequest", "InvalidStorageClass", "InvalidTag",
     "InvalidURI", "KeyTooLongError", "MetadataTooLarge", "NoSuchKey", "NoSuchVersion", "NotImplemented",
+    "RequestHeaderSectionTooLarge",
 ))  # fmt: skip
 """Errors about the change itself. Any other, such as a missing bucket or right, is retried until it is mended."""
 
