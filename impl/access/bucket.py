@@ -24,8 +24,8 @@ START: Final = BUCKETS_START
 NAME_CHARS_MAX: Final = 63
 DECODED_MAX: Final = 256
 """How many buckets are kept decoded: every request needs its own."""
-DOCUMENTS_BYTES_MAX: Final = INLINE_BODY_BYTES_MAX
-"""The limit for all documents together, as JSON: what fits in a head."""
+DOCUMENTS_BYTES_MAX: Final = INLINE_BODY_BYTES_MAX - 128
+"""The limit for all documents together, as JSON: what fits in a head, less room for a quota."""
 Versioning = Literal["", "Enabled", "Suspended"]
 _VERSIONINGS: Final[dict[str, Versioning]] = {"": "", "Enabled": "Enabled", "Suspended": "Suspended"}
 _CREATED: Final = "created-ms"
@@ -180,10 +180,10 @@ def body(bucket: Bucket) -> bytes:
     """The body of a bucket's head. Raises InvalidRequest if it is too large."""
     if bucket.documents == NO_DOCUMENTS:
         return b""
-    encoded = msgspec.json.encode(bucket.documents)
+    encoded = msgspec.json.encode(msgspec.structs.replace(bucket.documents, quota=None))
     if len(encoded) > DOCUMENTS_BYTES_MAX:
         raise InvalidRequest(
             f"The bucket's policy, rules and tags would have {len(encoded)} bytes together; up to "
             f"{DOCUMENTS_BYTES_MAX} are kept."
         )
-    return encoded
+    return msgspec.json.encode(bucket.documents)

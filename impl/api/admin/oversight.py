@@ -5,6 +5,7 @@ from typing import Final
 
 import msgspec
 
+from impl.access.credentials import Identity
 from impl.api.admin.audit import AuditAdmin, kind_of_write
 from impl.api.admin.limits import LimitsAdmin, subjects_of
 from impl.api.console.sandbox import sandboxed
@@ -37,14 +38,15 @@ class Oversight:
 
     def _operation(self, route: Route, method: str) -> Operation:
         inner, limiter = route.operations[method], self._limits.limiter
-        admit = None if inner.name.startswith(ADMIN) else self._limits.admit  # a limit must not prevent its removal
+        is_admin = inner.name.startswith(ADMIN)
+        admit = self._admit_to_admin if is_admin else self._limits.admit
         writes = method not in _READS
         needs_sandbox = self._has_console and method == "GET"
 
         async def handle(request: Request) -> Answer:
             request.admit = admit
             answer = await answer_to(request, inner)
-            if limiter.limits and admit is not None and answer.status != 503:
+            if limiter.limits and not is_admin and answer.status != 503:
                 limiter.charge(subjects_of(request.identity), _body_bytes(request, answer))
             name = request.operation or inner.name
             if writes or answer.status == 403 or name.startswith(_WRITE_BY_GET):
@@ -56,6 +58,10 @@ class Oversight:
             return answer
 
         return msgspec.structs.replace(inner, handle=handle)
+
+    def _admit_to_admin(self, identity: Identity) -> None:
+        if not identity.principal.is_operator:  # a limit must not prevent its removal
+            self._limits.admit(identity)
 
 
 def _body_bytes(request: Request, answer: Answer) -> int:
