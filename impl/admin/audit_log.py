@@ -1,8 +1,8 @@
 """One node's audit log: a SQLite database of its own, so that it works without a quorum.
 
-Each kind of event has its own bound, so a flood of denials never pushes out a change. While the disk takes no writes,
-events wait in memory and requests go on: a key must be revocable on a full disk. Each change is a line of the node's
-log then, too.
+Each kind of event has its own bound, so a flood of denials never pushes out a change. Within a kind, room is taken from
+the source with the most events: one operation of one account. While the disk takes no writes, events wait in memory and
+requests go on: a key must be revocable on a full disk. Each change is a line of the node's log then, too.
 """
 
 import asyncio
@@ -31,14 +31,21 @@ WAITING_MAX: Final = 20_000
 WAIT_S: Final = 2.0
 """How long an answer waits for its event to be on disk."""
 PAGE_MAX: Final = 1000
-_SCHEMA: Final = """
+_SOURCE: Final = "json_extract(json, '$.account', '$.operation')"
+_SCHEMA: Final = f"""
     pragma locking_mode = exclusive; pragma journal_mode = wal; pragma synchronous = full;
     create table if not exists events (kind text, number integer, id text unique, json text, unique (kind, number));
+    create index if not exists sources on events (kind, {_SOURCE}, number);
 """
-_INSERT: Final = (
-    "insert or ignore into events select ?1, ifnull(max(number), 0) + 1, ?2, ?3 from events where kind = ?1"
-)
-_TRIM: Final = "delete from events where kind = ?1 and number <= (select max(number) from events where kind = ?1) - ?2"
+_INSERT: Final = f"""
+    insert or ignore into events select ?1, ifnull(max(number), 0) + 1, ?2, ?3 from events where kind = ?1
+    returning kind, {_SOURCE}
+"""
+_COUNT: Final = f"select {_SOURCE}, count(*) from events where kind = ? group by 1"
+_TRIM: Final = f"""
+    delete from events where rowid in
+    (select rowid from events where kind = ? and {_SOURCE} = ? order by number limit ?)
+"""
 _SELECT: Final = """
     select json from events where id >= ? and id < ? and ? in ('', kind) and instr(json, ?) order by id desc limit ?
 """
@@ -171,11 +178,18 @@ class _Database:
         self.file = file
         self._events_max = events_max
         self._connection: apsw.Connection | None = None
+        self._counts: dict[Kind, Counter[str]] = {}
 
     def insert(self, events: Sequence[AuditEvent]) -> None:
+        counts, self._counts = self._counts, {}  # counted anew if the transaction fails
         with self._opened() as connection:
-            connection.executemany(_INSERT, ((event.kind, event.id, _json(event)) for event in events))
-            connection.executemany(_TRIM, {(event.kind, self._events_max) for event in events})
+            for kind in {event.kind for event in events} - counts.keys():
+                counts[kind] = Counter(dict(connection.execute(_COUNT, (kind,))))
+            for kind, source in connection.executemany(_INSERT, ((one.kind, one.id, _json(one)) for one in events)):
+                counts[kind][source] += 1
+            for kind, by_source in counts.items():
+                self._trim(kind, by_source)
+        self._counts = counts
 
     def select(self, query: AuditQuery) -> list[AuditEvent]:
         if not self.file.exists():
@@ -186,6 +200,13 @@ class _Database:
     def close(self) -> None:
         if self._connection is not None:
             self._connection.close()
+
+    def _trim(self, kind: Kind, by_source: Counter[str]) -> None:
+        while (excess := by_source.total() - self._events_max) > 0:
+            ((source, count),) = by_source.most_common(1)
+            dropped = min(excess, count // 10 + 1)  # then another source may be the largest
+            self._opened().execute(_TRIM, (kind, source, dropped))
+            by_source[source] -= dropped
 
     def _opened(self) -> apsw.Connection:
         if self._connection is None:

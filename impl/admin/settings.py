@@ -8,7 +8,7 @@ from impl.config.section import Section
 
 
 class AuditSettings(msgspec.Struct, frozen=True):
-    """A node keeps its newest `events_max` events of each kind, by default on its first disk.
+    """A node keeps `events_max` events of each kind, by default on its first disk.
 
     `objects`: record writes and deletes of objects, too.
     """

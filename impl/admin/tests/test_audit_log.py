@@ -4,6 +4,7 @@ import asyncio
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from impl import metrics
 from impl.admin import audit_log
@@ -37,3 +38,17 @@ def test_without_a_disk_some_events_wait_and_the_rest_is_counted(
     log = AuditLog(tmp_path / "file", 3)
     assert asyncio.run(times_after_a_flood(log)) == [100, 2, 1, 0] and log.trouble
     assert_moved(log, metrics.AUDIT_LOST)
+
+
+@pytest.mark.parametrize("flood", [{"account": "mallory"}, {"operation": "sts_get_session_token"}], ids=str)
+def test_a_flood_of_changes_pushes_out_only_its_like(tmp_path: Path, flood: dict[str, str]) -> None:
+    async def times_after(*events: AuditEvent) -> list[int]:
+        log = AuditLog(tmp_path, 4)
+        for each in events:
+            await log.add_durably(each)
+        found = await log.find(AuditQuery())
+        await log.close()
+        return [each.time_ms for each in found]
+
+    asyncio.run(times_after(event(0, "change")))
+    assert asyncio.run(times_after(*(replace(event(at, "change"), **flood) for at in range(1, 10)))) == [9, 8, 7, 0]

@@ -50,7 +50,7 @@ class Oversight:
                 limiter.charge(subjects_of(request.identity), _body_bytes(request, answer))
             name = request.operation or inner.name
             if writes or answer.status == 403 or name.startswith(_WRITE_BY_GET):
-                kind = "denial" if answer.status == 403 else kind_of_write(name)
+                kind = "denial" if answer.status == 403 else "change" if request.bypasses else kind_of_write(name)
                 if kind is not None and kind in self._audited:
                     await self._audit.record(kind, name, request, answer)
             if needs_sandbox and not (route.owns_host and route.owns(request.headers.get(b"host"))):

@@ -53,9 +53,29 @@ class Request:
     """
 
     __slots__ = (
-        "account", "admit", "body", "bucket", "details", "error_code", "headers", "identity", "is_tls",
-        "keep_alive", "may", "method", "operation", "path", "query", "refusal", "request_id", "resource", "source_ip",
-        "span", "version", "written",
+        "account",
+        "admit",
+        "body",
+        "bucket",
+        "bypasses",
+        "details",
+        "error_code",
+        "headers",
+        "identity",
+        "is_tls",
+        "keep_alive",
+        "may",
+        "method",
+        "operation",
+        "path",
+        "query",
+        "refusal",
+        "request_id",
+        "resource",
+        "source_ip",
+        "span",
+        "version",
+        "written",
     )  # fmt: skip
 
     def __init__(self, method: str, path: str, query: str, headers: dict[bytes, bytes], request_id: str) -> None:
@@ -81,6 +101,8 @@ class Request:
         self.error_code: str | None = None
         self.admit: Callable[[Identity], None] | None = None
         self.resource = self.details = ""
+        self.bypasses = False
+        """Whether it deletes versions in spite of any retention in governance mode. That is always audited."""
 
     def signed_by(self, identity: Identity) -> None:
         """Record who sent the request, once that is verified. Raises RateLimited if `admit` does."""

@@ -113,6 +113,7 @@ class Deletes:
         path, bucket, node = object_path(call.bucket, key), call.found, self._buckets.writer(call)
         if version is not None:
             bypass = call.bypasses_governance(key)
+            call.request.bypasses |= bypass
             return await node.delete(path, condition=condition, write_id=write_id, version=version, bypass=bypass)
         written = await delete_current(node, bucket, path, condition=condition, write_id=write_id)
         if written.marker and written.outcome != "refused":
