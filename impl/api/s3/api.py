@@ -38,7 +38,7 @@ from impl.api.s3.website import Websites
 from impl.api.s3.wire import form_upload, lock_headers
 from impl.api.s3.wire.error_answers import answer, error_xml
 from impl.api.s3.wire.errors import AccessDenied, S3Error
-from impl.api.s3.wire.names import Target, bucket_of_host, check_key, target
+from impl.api.s3.wire.names import Target, bucket_of_host, check_key, decode_path, target
 from impl.api.s3.wishes import moved_to_query
 from impl.api.writers import Writers
 from impl.config.settings import S3Settings
@@ -81,10 +81,10 @@ class S3Api:
         writers = writers or Writers(node, settings.rules)
         self._buckets = Buckets(node, clock, settings.region, self._verifier.keys, writers)
         self._websites = Websites(self._buckets, settings.website_domains, self._answer)
-        self._cross_origin = CrossOrigin(self._buckets, self._bucket_of)
+        self._cross_origin = CrossOrigin(self._buckets, lambda request: self._target_of(request).bucket)
         self._access = Access(node, self._buckets, clock, settings.anonymous)
         self._keys = ObjectKeys(encryption or Encryption.without_keys(node), settings.customer_keys_without_tls)
-        self._logs = AccessLogs(self._buckets, self._keys.encryption, clock, settings.domains)
+        self._logs = AccessLogs(self._buckets, self._keys.encryption, clock, self._target_of)
         self._handlers = Handlers(node, self._buckets, clock, settings.part_bytes_min, self._keys)
 
     def routes(self) -> tuple[Route, ...]:
@@ -99,9 +99,11 @@ class S3Api:
     def _is_bucket(self, host: str) -> bool:
         return (self._websites.bucket_of(host) or bucket_of_host(host, self._settings.domains)) is not None
 
-    def _bucket_of(self, request: Request) -> str | None:
+    def _target_of(self, request: Request) -> Target:
         host = request.header(b"host") or ""
-        return self._websites.bucket_of(host) or target(host, request.path, self._settings.domains).bucket
+        if site := self._websites.bucket_of(host):
+            return Target(site, decode_path(request.path[1:]) or None)
+        return target(host, request.path, self._settings.domains)
 
     async def handle(self, request: Request) -> Answer:
         """The answer to any request; never raises."""

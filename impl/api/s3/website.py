@@ -46,8 +46,9 @@ class Websites:
         try:
             if request.method not in ("GET", "HEAD"):
                 raise MethodNotAllowed(headers=(("allow", "GET, HEAD"),))
-            website = (await self._buckets.require(check_bucket_name(bucket))).documents.website
-            if website is None:
+            request.bucket = await self._buckets.require(check_bucket_name(bucket))
+            request.resource = f"/{bucket}{decode_path(request.path)}"
+            if (website := request.bucket.documents.website) is None:
                 raise NoSuchWebsiteConfiguration(BucketName=bucket)
             return await _Visit(request, bucket, website, self._s3).answer()
         except AmberioError as error:

@@ -6,6 +6,7 @@ As in S3, this is best effort: records wait in memory, so a node that is killed 
 import asyncio
 import hashlib
 from collections import Counter, defaultdict
+from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
@@ -16,11 +17,12 @@ from msgspec.structs import replace
 from impl.access.bucket import Bucket
 from impl.api.encryption.service import Encryption
 from impl.api.http.body import WholeBody
+from impl.api.http.exchange import Request
 from impl.api.outbox.entries import Origin
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.jobs.log_records import Served, record
 from impl.api.s3.wire.errors import AccessDenied
-from impl.api.s3.wire.names import target
+from impl.api.s3.wire.names import Target
 from impl.doors import Clock
 from impl.errors import AmberioError
 from impl.protocol.change import Condition
@@ -28,7 +30,7 @@ from impl.rules.access_logs import LoggingEnabled
 from impl.rules.elements import DAY_MS
 
 BUFFER_BYTES_MAX: Final = 32 * 1024 * 1024
-"""Beyond this, records are dropped."""
+"""An account's records are dropped once it holds more of this than is still free."""
 FLUSH_BYTES: Final = 4 * 1024 * 1024
 """So many new records are written without waiting."""
 
@@ -47,14 +49,17 @@ class _Stream(NamedTuple):
 class AccessLogs:
     """The access logs of one node. `records` counts those written and those dropped."""
 
-    def __init__(self, buckets: Buckets, encryption: Encryption, clock: Clock, domains: tuple[str, ...]) -> None:
+    def __init__(
+        self, buckets: Buckets, encryption: Encryption, clock: Clock, target_of: Callable[[Request], Target]
+    ) -> None:
         self._buckets = buckets
         self._encryption = encryption
         self._clock = clock
-        self._domains = domains
+        self._target_of = target_of
         self._open: defaultdict[_Stream, bytearray] = defaultdict(bytearray)
         self._closed: dict[str, tuple[_Stream, bytes]] = {}
         self._held_bytes = 0
+        self._held_by_owner: Counter[str] = Counter()
         self._new_bytes = 0
         self._is_full = asyncio.Event()
         self.records: Counter[tuple[str]] = Counter()
@@ -63,7 +68,7 @@ class AccessLogs:
         """Record a request if its bucket asks for that. One that was denied has not read its bucket yet."""
         request = served.request
         with suppress(AmberioError):  # there is no such bucket
-            about = target(request.header(b"host") or "", request.path, self._domains)
+            about = self._target_of(request)
             if about.bucket is not None:
                 self._add(request.bucket or await self._buckets.require(about.bucket), about.key, served)
 
@@ -79,7 +84,7 @@ class AccessLogs:
         for path, (stream, body) in list(self._closed.items()):
             outcome = "written"
             try:
-                await self._write(path, stream, body)
+                await asyncio.create_task(self._write(path, stream, body))  # room in a quota is reserved for a task
             except AmberioError as error:
                 log.warning("access log not written", path=path, reason=str(error))
                 if error.status >= 500:
@@ -87,12 +92,13 @@ class AccessLogs:
                 outcome = "dropped"
             del self._closed[path]
             self._held_bytes -= len(body)
+            self._held_by_owner[stream.owner] -= len(body)
             self.records[outcome,] += body.count(b"\n")
 
     def _add(self, bucket: Bucket, key: str | None, served: Served) -> None:
         if (to := bucket.documents.logging) is None:
             return
-        if self._held_bytes > BUFFER_BYTES_MAX:
+        if self._held_by_owner[bucket.owner] > BUFFER_BYTES_MAX - self._held_bytes:
             self.records["dropped",] += 1
             return
         now_ms = self._clock.now_ms()
@@ -100,6 +106,7 @@ class AccessLogs:
         source = f"{bucket.owner or 'anonymous'}/{bucket.region}/{bucket.name}"
         self._open[_Stream(bucket.owner, source, to, now_ms // DAY_MS)] += line
         self._held_bytes += len(line)
+        self._held_by_owner[bucket.owner] += len(line)
         self._new_bytes += len(line)
         if self._new_bytes >= FLUSH_BYTES:
             self._is_full.set()

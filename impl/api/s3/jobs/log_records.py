@@ -47,7 +47,7 @@ def record(bucket: Bucket, key: str | None, served: Served, now_ms: int, node_id
         _word(request.source_ip),
         canonical_user_id(request.account) if request.account else None,
         request.request_id,
-        "REST." + _OPERATIONS.get(request.operation or "", f"{request.method}.UNKNOWN").replace("-", "_"),
+        _operation(request),
         key and quote(key),
         _quoted(f"{request.method} {request.path}{'?' if query else ''}{query} HTTP/{request.version}"),
         answer.status,
@@ -65,6 +65,12 @@ def record(bucket: Bucket, key: str | None, served: Served, now_ms: int, node_id
         *(None, None, None),  # TLS version, access point, whether an ACL was needed
     )
     return " ".join(str(field or "-") for field in fields).encode() + b"\n"
+
+
+def _operation(request: Request) -> str:
+    if request.operation == "s3_website":
+        return f"WEBSITE.{request.method}.OBJECT"
+    return "REST." + _OPERATIONS.get(request.operation or "", f"{request.method}.UNKNOWN").replace("-", "_")
 
 
 def _object_bytes(request: Request, answer: Answer) -> str | None:
