@@ -24,7 +24,7 @@ _AND: Final = "<Prefix>k</Prefix><Tag><Key>a</Key><Value>b</Value></Tag>"
 
 def _lifecycle(document: LifecycleConfiguration) -> LifecycleConfiguration:
     checked = rule_checks.lifecycle(document)
-    for step in Schedule(checked.rule).due("k", _HEAD, 2**62):
+    for step in filter(None, Schedule(checked.rule).due("k", _HEAD, 2**62)):
         http_time(step.due_ms)
     return checked
 

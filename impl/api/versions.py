@@ -10,7 +10,7 @@ from typing import Final
 import xxhash
 from ulid import ULID
 
-from impl.model import NULL_VERSION, Head
+from impl.model import NULL_VERSION, STATE_START, Attributes, Head
 from impl.protocol.change import recorded
 
 NULL: Final = "null"
@@ -18,6 +18,8 @@ VERSIONS_MAX: Final = 1000
 """The most versions that a path may have: its register holds them all."""
 PARTS_MAX: Final = 20_000
 """The most parts that all versions of a path may have together."""
+METADATA_BYTES_MAX: Final = 4 * 1024 * 1024
+"""A path whose versions have more takes no further one: each change sends them all over links that all paths share."""
 _RANDOM_BITS: Final = 80
 _TIME_BITS: Final = 48
 
@@ -47,4 +49,16 @@ def no_room(head: Head | None, parts: int, write_id: str | None) -> str | None:
     count = parts + sum(len(version.parts) for version in head.versions)
     if count > PARTS_MAX:
         return f"The object's versions would have {count} parts together, of at most {PARTS_MAX}; delete some of them."
-    return None
+    return no_room_for_metadata(head)
+
+
+def no_room_for_metadata(head: Head | None) -> str | None:
+    """Why the path can take no more metadata, or None if it can."""
+    if head is None or sum(metadata_bytes(version.attributes) for version in head.versions) <= METADATA_BYTES_MAX:
+        return None
+    return f"The object's versions have over {METADATA_BYTES_MAX} bytes of metadata together; delete some of them."
+
+
+def metadata_bytes(attributes: Attributes) -> int:
+    """The size of a version's headers, tags and ACL. Its state does not count, so that it can always be locked."""
+    return sum(len(name) + len(value) for name, value in attributes if name[0] != STATE_START)

@@ -1,6 +1,8 @@
 """What the documents of all rules share."""
 
-from typing import Final, Literal, NamedTuple
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Final, Literal
 from urllib.parse import parse_qsl
 
 import msgspec
@@ -15,12 +17,18 @@ class Element(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"):
     """An element of a document. Its fields are its children; a tuple is a child that may be repeated."""
 
 
-class Subject(NamedTuple):
+@dataclass
+class Subject:
     """What a filter sees of a version."""
 
     key: str
     size_bytes: int = 0
     attributes: Attributes = ()
+
+    @cached_property
+    def tags(self) -> dict[str, str]:
+        """Decoded once, as a thousand rules may ask."""
+        return dict(parse_qsl(attribute(self.attributes, "x-amz-tagging"), keep_blank_values=True))
 
 
 class Tag(Element, frozen=True):
@@ -50,8 +58,7 @@ class Conditions(Element, frozen=True):
             return False
         if not subject.key.startswith(self.prefix or ""):
             return False
-        tags = parse_qsl(attribute(subject.attributes, "x-amz-tagging"), keep_blank_values=True) if self.tag else []
-        return all((tag.key, tag.value) in tags for tag in self.tag)
+        return all(subject.tags.get(tag.key) == tag.value for tag in self.tag)
 
 
 class Filter(Conditions, frozen=True):

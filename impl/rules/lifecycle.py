@@ -83,8 +83,8 @@ class Schedule(NamedTuple):
     rules: tuple[LifecycleRule, ...]
     day_ms: int = DAY_MS
 
-    def due(self, key: str, head: Head, now_ms: int) -> Iterator[Step]:
-        """The step that is due for each version, oldest version first.
+    def due(self, key: str, head: Head, now_ms: int) -> Iterator[Step | None]:
+        """The step that is due for each version, or None; oldest version first.
 
         Each stays right when those before it are taken. A deletion takes precedence over a transition.
         """
@@ -97,8 +97,7 @@ class Schedule(NamedTuple):
                 step = None if head.older else min(self._of_lone_marker(subject, version), default=None)
             else:
                 step = self._of_current(subject, version, now_ms)
-            if step is not None and step.due_ms <= now_ms:
-                yield step._replace(version=version.id)
+            yield step._replace(version=version.id) if step is not None and step.due_ms <= now_ms else None
 
     def expiration(self, subject: Subject, written_ms: int) -> Step | None:
         """When a current version expires: by the earliest of its rules."""

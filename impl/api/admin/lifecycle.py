@@ -60,7 +60,7 @@ class LifecycleAdmin:
         steps = await self._of_uploads(bucket, at_ms) if asked.after is None else []
         page = await lifecycle.page(bucket, asked.after)
         for path, head in page.items:
-            for step, held_by in lifecycle.due(bucket, path, head, at_ms):
+            async for step, held_by in lifecycle.due(bucket, path, head, at_ms):
                 key, version = path.partition("/")[2], spelled(step.version)
                 steps.append(LifecycleStep(key, version, step.action, step.due_ms, step.rule, step.why, held_by))
         return LifecycleSteps(steps, page.next_after)

@@ -7,7 +7,8 @@ judged. So it does no harm if two nodes work on one bucket, or if a page is done
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator
+from contextlib import aclosing
 from os.path import commonprefix
 from typing import Final
 
@@ -19,10 +20,10 @@ from impl.api.node_face import Listing, Written
 from impl.api.outbox.owed import LIFECYCLE
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.object.upload_registers import UploadRegisters, start_of
-from impl.api.versions import VERSIONS_MAX
+from impl.api.versions import VERSIONS_MAX, metadata_bytes
 from impl.api.walking import is_ours, walk
 from impl.errors import AmberioError
-from impl.model import SYSTEM_START, Head, Stored, attribute, with_attribute
+from impl.model import SYSTEM_START, Attributes, Head, Stored, attribute, with_attribute
 from impl.protocol.change import NO_CONDITION, Condition
 from impl.protocol.retention import Clearance, lock_of, may_remove
 from impl.protocol.tiering import EVICT_AFTER
@@ -31,6 +32,8 @@ from impl.rules.replication import STATUS
 
 PAGE: Final = 250
 AT_ONCE: Final = 4
+WORK_MAX: Final = 2000
+"""After judging so many rules, which takes milliseconds, other tasks get their turn."""
 CURSORS: Final = SYSTEM_START + "l/"
 """The prefix of registers that say how far the pass over a bucket has come, for whichever node goes on with it."""
 
@@ -46,6 +49,7 @@ class Lifecycle:
         self._day_ms = buckets.writers.settings.lifecycle_day_ms
         self.taken: Counter[tuple[str]] = Counter()
         self.errors = 0
+        self._work = 0
 
     async def look(self) -> None:
         """Make one pass over the buckets that fall to this node. Raises NoQuorum."""
@@ -67,10 +71,13 @@ class Lifecycle:
         prefix = commonprefix([rule.conditions.prefix or "" for rule in self.schedule(bucket).rules])  # noqa: RUF071
         return await self._node.list(f"{bucket.name}/{prefix}", PAGE, after, False, with_older=True)
 
-    def due(self, bucket: Bucket, path: str, head: Head, now_ms: int) -> Iterator[tuple[Step, str]]:
+    async def due(self, bucket: Bucket, path: str, head: Head, now_ms: int) -> AsyncGenerator[tuple[Step, str], None]:
         """The steps that are due for a path, each with what holds it up; "" if nothing does."""
-        for step in self.schedule(bucket).due(path.partition("/")[2], head, now_ms):
-            attributes = (head.at(step.version) or head).attributes
+        schedule = self.schedule(bucket)
+        for version, step in zip(head.versions, schedule.due(path.partition("/")[2], head, now_ms), strict=True):
+            await self._pace(schedule, attributes := version.attributes)
+            if step is None:
+                continue
             if step.action == "delete_noncurrent" and not may_remove(lock_of(attributes), Clearance(now_ms)):
                 yield step, "object lock"
             elif bucket.documents.replication and attribute(attributes, STATUS) in ("PENDING", "FAILED"):
@@ -83,6 +90,7 @@ class Lifecycle:
         async for path, upload in walk(self._node, start_of(bucket)):
             key = bytes.fromhex(path.split("/")[-2]).decode()
             step = self.schedule(bucket).abort(key, upload.updated_at_ms)
+            await self._pace(self.schedule(bucket), ())
             if step is not None and step.due_ms <= now_ms:
                 yield path, key, step
 
@@ -111,7 +119,7 @@ class Lifecycle:
         after = saved.body.decode() if saved and saved.body else None
         while is_ours(self._node, START + bucket.name):
             page = await self.page(bucket, after)
-            suggested = (path for path, head in page.items if self._next_step(bucket, path, head))
+            suggested = iter([path for path, head in page.items if await self._next_step(bucket, path, head)])
             await asyncio.gather(*(self._work_on(suggested) for _ in range(AT_ONCE)))
             if page.next_after is None:
                 if after is not None:
@@ -132,15 +140,26 @@ class Lifecycle:
         for _ in range(VERSIONS_MAX):
             head = await self._node.head(path)
             bucket = await self._buckets.require(path.partition("/")[0])  # after the head: never an earlier bucket
-            if head is None or (step := self._next_step(bucket, path, head)) is None:
+            if head is None or (step := await self._next_step(bucket, path, head)) is None:
                 return
             if (await self._take(step, bucket, path, head)).outcome != "applied":
                 return
             self.taken[step.action,] += 1
             log.info("lifecycle", action=step.action, path=path, version=step.version, rule=step.rule)
 
-    def _next_step(self, bucket: Bucket, path: str, head: Head) -> Step | None:
-        return next((step for step, obstacle in self.due(bucket, path, head, self.now_ms) if not obstacle), None)
+    async def _next_step(self, bucket: Bucket, path: str, head: Head) -> Step | None:
+        async with aclosing(self.due(bucket, path, head, self.now_ms)) as steps:
+            async for step, obstacle in steps:
+                if not obstacle:
+                    return step
+        return None
+
+    async def _pace(self, schedule: Schedule, attributes: Attributes) -> None:
+        """Count the work for one version or upload. Decoding 32 bytes of tags costs about as much as a rule."""
+        self._work += sum(1 + len(rule.transition) for rule in schedule.rules) + metadata_bytes(attributes) // 32
+        if self._work >= WORK_MAX:
+            self._work = 0
+            await asyncio.sleep(0)
 
     async def _take(self, step: Step, bucket: Bucket, path: str, head: Head) -> Written:
         node = self._buckets.writers.into(bucket, LIFECYCLE)

@@ -14,7 +14,9 @@ from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.call import Call, owner_of, xml_answer
 from impl.api.s3.object.objects import Objects
 from impl.api.s3.wire import acls, metadata, xml, xml_requests
+from impl.api.s3.wire.errors import InvalidRequest
 from impl.api.s3.wire.tags import OBJECT_TAGS_MAX, check_tags
+from impl.api.versions import METADATA_BYTES_MAX, VERSIONS_MAX, metadata_bytes, no_room_for_metadata
 from impl.errors import Overloaded
 from impl.model import Attributes
 from impl.protocol.change import Condition
@@ -73,14 +75,22 @@ class Amendments:
         async with self._buckets.changes.turn(call.path):
             for _ in range(TRIES_MAX):
                 head = await self._objects.head(call)
+                attributes = change(head.attributes)
+                await self._check_room(call.path, head.attributes, attributes)
                 written = await self._buckets.writer(call).amend(
                     call.path,
                     condition=Condition("generation_is", generation=head.generation),
                     write_id=write_id,
                     version=head.version,
-                    attributes=change(head.attributes),
+                    attributes=attributes,
                     bypass=call.bypasses_governance(call.key),
                 )
                 if written.outcome in ("applied", "replayed"):
                     return versions.headers_of_write(call.found, written)
         raise Overloaded(f"{call.path!r} is being written too often; try again")
+
+    async def _check_room(self, path: str, old: Attributes, new: Attributes) -> None:
+        """Raises InvalidRequest. The other versions are read only if this one grows beyond its share."""
+        is_beyond = metadata_bytes(new) > max(metadata_bytes(old), METADATA_BYTES_MAX // VERSIONS_MAX)
+        if is_beyond and (fault := no_room_for_metadata(await self._buckets.writers.node.head(path))):
+            raise InvalidRequest(fault)
