@@ -1,8 +1,10 @@
 """The console in a real browser, against three real nodes."""
 
 import hmac
+import json
 import os
 import re
+import shlex
 import subprocess
 import sys
 import time
@@ -11,6 +13,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
+import boto3
 import pytest
 
 from integration.administered import Administered
@@ -36,6 +39,12 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Administered]:
             made.request(f"PUT /{bucket}")
             made.request(f"PUT /{bucket}/2026/notes.txt", b"meow")
         yield made
+
+
+@pytest.fixture(scope="module")
+def s3(nodes: Administered) -> Any:
+    session = boto3.Session("AKIAROOT", "AKIAROOT-secret", region_name="us-east-1")
+    return session.client("s3", endpoint_url=f"http://127.0.0.1:{nodes.ports['n2']}")
 
 
 @pytest.fixture(scope="module")
@@ -84,7 +93,9 @@ def test_files_are_uploaded_previewed_shared_deleted_and_restored(
     console.submit("Create bucket", Name="media")
     console.submit("Set the quota of media", Size="0.03125")
     console.go("media")
-    console.submit("Versioning")
+    console.press("Settings")
+    console.submit("Enable versioning")
+    console.press("Close")
     console.submit("New folder", Name="drafts")
     console.page.locator("#files").set_input_files([large, picture, ROOT / "LICENSE"])
     console.sees("Uploaded 3 of 3 files")
@@ -177,6 +188,89 @@ def test_a_user_whose_policy_names_one_bucket_sees_only_that(console: Console) -
     console.go("Users")
     console.submit("Delete carol")
     console.sees("No users yet")
+
+
+def test_a_lifecycle_rule_is_previewed_and_enabled_and_the_others_stay_as_they_are(console: Console, s3: Any) -> None:
+    tags = [{"Key": "a", "Value": "007"}, {"Key": "b", "Value": "true"}]
+    old = {"NoncurrentVersionExpiration": {"NoncurrentDays": 3, "NewerNoncurrentVersions": 2}}
+    others = [
+        {"ID": "odd", "Filter": {"And": {"Prefix": " <&>", "Tags": tags, "ObjectSizeGreaterThan": 0}}, **old},
+        {"ID": "1", "Filter": {"Tag": tags[0]}, "Expiration": {"Days": 90}},
+        {"ID": "markers", "Filter": {}, "Expiration": {"ExpiredObjectDeleteMarker": True}},
+    ]
+    rules = [rule | {"Status": "Enabled"} for rule in others]
+    s3.put_bucket_lifecycle_configuration(Bucket="photos", LifecycleConfiguration={"Rules": rules})
+    console.sign_in("objects#bucket=photos&prefix=2026/")
+    console.press("Settings")
+    console.submit("Add rule", Name="scratch", Prefix="2026/", Days="7")
+    console.submit("Preview")
+    console.sees("scratch: older than 7 d")
+    console.press("Close", "Enable")
+    command = shlex.split(console.front.locator("pre").first.inner_text())
+    console.press("Cancel")
+    console.inspect("settings")
+    console.submit("Enable")
+    rules.append({"ID": "scratch", "Status": "Enabled", "Filter": {"Prefix": "2026/"}, "Expiration": {"Days": 7}})
+    assert s3.get_bucket_lifecycle_configuration(Bucket="photos")["Rules"] == rules
+    assert json.loads(command[command.index("--lifecycle-configuration") + 1]) == {"Rules": rules}
+    console.press("Close", "notes.txt")
+    console.sees("by the rule scratch")
+    console.press("Close", "Settings")
+    for rule in rules:
+        console.submit(f"Remove {rule['ID']}")
+    assert "Expiration" not in s3.head_object(Bucket="photos", Key="2026/notes.txt")
+
+
+def test_defaults_lock_and_encrypt_objects_and_a_restored_version_stays_encrypted(console: Console, s3: Any) -> None:
+    s3.create_bucket(Bucket="vault")
+    console.sign_in("objects#bucket=vault")
+    console.press("Settings")
+    console.submit("Enable versioning")
+    console.submit("Enable lock", Default="Compliance: nobody can bypass it", Period="2", Unit="Years")
+    console.submit("Set retention", Period="3")
+    console.sees("retained for 3 years, in compliance mode")
+    denial = {"Effect": "Deny", "Principal": "*", "Action": "s3:DeleteBucket", "Resource": "arn:aws:s3:::vault"}
+    console.submit("Edit policy", Policy=json.dumps({"Statement": [denial]}))
+    console.sees("1 statement")
+    console.submit("Set encryption", Default="SSE-KMS: a named key", Name="alias/default")
+    s3.put_object(Bucket="vault", Key="pay", Body=b"secret")
+    console.submit("Set encryption", Default="None")
+    assert "ServerSideEncryption" not in s3.put_object(Bucket="vault", Key="pay")
+    console.page.reload()
+    console.press("pay")
+    console.submit("Restore")
+    found = s3.head_object(Bucket="vault", Key="pay")
+    assert (found.get("SSEKMSKeyId"), found["ObjectLockMode"]) == ("alias/default", "COMPLIANCE")
+    console.sees("SSE-KMS, key alias/default")
+
+
+def test_a_role_can_be_assumed_by_whom_it_trusts_until_it_is_deleted(console: Console, nodes: Administered) -> None:
+    dave = nodes.user("dave", ["s3:GetObject"], ["*"])
+    console.sign_in("roles")
+    console.submit("Create role", Name="auditor", Who="dave")
+    console.submit("Attach policy", Policy="ReadOnlyAccess")
+    console.submit("Edit trust policy")
+    console.inspect("role")
+    assert nodes.amberio("roles", "assume", "auditor", **dave).code == 0
+    console.press("Close")
+    console.submit("Delete auditor")
+    assert nodes.amberio("roles", "assume", "auditor", **dave).code == 2
+    nodes.json("users", "delete", "dave", "--force")
+
+
+def test_a_tenants_key_works_unless_it_is_suspended_or_disabled(console: Console, nodes: Administered) -> None:
+    console.sign_in("tenants")
+    console.submit("Create tenant", Name="acme")
+    key, secret = console.front.locator("pre").all_inner_texts()
+    console.press("Close")
+    console.inspect("tenants")
+    for opened, button, code in (((), "Suspend", 2), ((), "Resume", 0), (("acme",), "Disable", 2)):
+        console.press(*opened)
+        console.submit(button)
+        assert nodes.amberio("users", "list", key=key, secret=secret).code == code
+    console.press("Close")
+    console.submit("Delete acme")
+    console.sees("No tenants yet")
 
 
 @pytest.mark.parametrize(

@@ -40,7 +40,7 @@ export function ask({ title, text, fields = [], verb, isDangerous, request, run,
     fields,
     h(
       "details",
-      { open: !fields.some((field) => field.querySelector("textarea")) },
+      { open: fields.length < 3 && !fields.some((field) => field.querySelector("textarea")) },
       h("summary", "As a command"),
       commands,
     ),
@@ -66,6 +66,12 @@ export function ask({ title, text, fields = [], verb, isDangerous, request, run,
 export const askToDelete = (name, text, request, done) =>
   ask({ title: `Delete ${name}`, text, verb: "Delete", isDangerous: true, request: () => request, done });
 
+/** A button that asks, and then sends the request for the `removal`. */
+export function removalButton({ name, removal }, done) {
+  const dialog = { title: `Remove ${name}`, verb: "Remove", isDangerous: true, request: () => removal, done };
+  return iconButton("close", dialog.title, () => ask(dialog));
+}
+
 export const input = (label, name, attributes = { required: true }) =>
   h(
     "label",
@@ -77,14 +83,14 @@ export const editor = (label, name, json) =>
   h("label", label, h("textarea", { name, rows: 16, spellcheck: "false" }, json && JSON.stringify(json, null, 2)));
 
 /** `options` are pairs of a value and its text. */
-export const choice = (label, name, options) =>
+export const choice = (label, name, options, chosen = undefined) =>
   h(
     "label",
     label,
     h(
       "select",
       { name, required: true },
-      options.map(([value, text]) => h("option", { value }, text)),
+      options.map(([value, text]) => h("option", { value, selected: value === chosen }, text)),
     ),
   );
 

@@ -45,6 +45,7 @@ function patchChildren(shown, wanted) {
 
 export const icon = (name) => h("svg.icon", { "aria-hidden": "true" }, h("use", { href: `#icon-${name}` }));
 export const badge = (text, tone = "") => h(`span.badge.${tone}`, text);
+export const statusBadge = (status) => badge(status.toLowerCase(), /^(Active|Enabled)$/.test(status) ? "good" : "");
 export const button = (content, onclick, kind = "") => h(`button.${kind}`, { type: "button", onclick }, content);
 
 export const iconButton = (name, label, onclick) =>
@@ -66,6 +67,17 @@ export const rowList = (rows) =>
     "ul.rows",
     rows.map(([label, ...buttons]) => h("li.spread", h("span", label), h("span.buttons", buttons))),
   );
+
+/** A card with a button for each of `actions`, by label. Its content is a sentence, an element, or rows for `rowList`. */
+export function section(title, actions, content) {
+  const buttons = Object.entries(actions).map(([label, act]) => act && button(label, act, "small"));
+  if (Array.isArray(content)) content = content.length ? rowList(content) : "None.";
+  return h(
+    "div.card.stack",
+    h("div.spread", h("h3", title), h("span.buttons", buttons)),
+    typeof content === "string" ? h("p.hint", content) : content,
+  );
+}
 
 /** Replaces the rows of a table (parts.html). A row is an array of its cells' contents. */
 export function fillTable(table, rows, ifEmpty) {

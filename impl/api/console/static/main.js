@@ -12,6 +12,8 @@ const NEEDS = {
   cluster: "admin:GetCluster",
   users: "iam:ListUsers",
   policies: "iam:ListPolicies",
+  roles: "iam:ListRoles",
+  tenants: "admin:ListTenants",
   simulator: "iam:SimulatePrincipalPolicy",
   audit: "admin:ListAuditEvents",
   verify: "admin:GetVerification",

@@ -6,6 +6,8 @@ import { encode, queryText, signedHeaders, urlOf } from "./signing.js";
 
 const RECENT_MAX = 20;
 
+const ownerOf = ({ UserName, Tenant }) => (Tenant ? ["--tenant", Tenant] : [UserName]);
+
 /** The arguments of `amberio` for those actions of IAM that it has a command for. */
 const AMBERIO = {
   ListUsers: () => ["users", "list"],
@@ -16,14 +18,15 @@ const AMBERIO = {
   DeleteGroup: ({ GroupName }) => ["groups", "delete", GroupName],
   AddUserToGroup: ({ GroupName, UserName }) => ["groups", "add", GroupName, UserName],
   RemoveUserFromGroup: ({ GroupName, UserName }) => ["groups", "remove", GroupName, UserName],
-  CreateAccessKey: ({ UserName }) => ["keys", "create", UserName],
-  UpdateAccessKey: ({ AccessKeyId, UserName, Status }) => [
-    "keys",
-    Status === "Active" ? "enable" : "disable",
-    AccessKeyId,
-    UserName,
-  ],
-  DeleteAccessKey: ({ AccessKeyId, UserName }) => ["keys", "delete", AccessKeyId, UserName],
+  CreateAccessKey: (key) => ["keys", "create", ...ownerOf(key)],
+  UpdateAccessKey: (key) => ["keys", key.Status === "Active" ? "enable" : "disable", key.AccessKeyId, ...ownerOf(key)],
+  DeleteAccessKey: (key) => ["keys", "delete", key.AccessKeyId, ...ownerOf(key)],
+  ListRoles: () => ["roles", "list"],
+  DeleteRole: ({ RoleName }) => ["roles", "delete", RoleName],
+  ListTenants: () => ["tenants", "list"],
+  CreateTenant: ({ TenantName }) => ["tenants", "create", TenantName],
+  UpdateTenant: ({ TenantName, Status }) => ["tenants", Status === "Active" ? "resume" : "suspend", TenantName],
+  DeleteTenant: ({ TenantName }) => ["tenants", "delete", TenantName],
   ListPolicies: () => ["policies", "list"],
   CreatePolicy: ({ PolicyName }) => ["policies", "put", PolicyName, "policy.json"],
   CreatePolicyVersion: ({ PolicyArn }) => ["policies", "put", shortName(PolicyArn), "policy.json"],
@@ -32,6 +35,8 @@ const AMBERIO = {
   DetachUserPolicy: ({ PolicyArn, UserName }) => ["policies", "detach", shortName(PolicyArn), "--user", UserName],
   AttachGroupPolicy: ({ PolicyArn, GroupName }) => ["policies", "attach", shortName(PolicyArn), "--group", GroupName],
   DetachGroupPolicy: ({ PolicyArn, GroupName }) => ["policies", "detach", shortName(PolicyArn), "--group", GroupName],
+  AttachRolePolicy: ({ PolicyArn, RoleName }) => ["policies", "attach", shortName(PolicyArn), "--role", RoleName],
+  DetachRolePolicy: ({ PolicyArn, RoleName }) => ["policies", "detach", shortName(PolicyArn), "--role", RoleName],
   DecodeAuthorizationMessage: ({ EncodedMessage }) => ["access", "explain", EncodedMessage],
 };
 
@@ -69,6 +74,7 @@ export function iam(action, parameters = {}, service = "iam") {
     Array.isArray(value) ? value.map((item, at) => [`${name}.member.${at + 1}`, item]) : [[name, value]],
   );
   const options = given.flatMap(([name, value]) => [`--${dashed(name)}`].concat(value === true ? [] : value));
+  const isExtension = action.includes("Tenant") || "Tenant" in parameters;
   const version = service === "iam" ? "2010-05-08" : "2011-06-15";
   return {
     service,
@@ -76,7 +82,7 @@ export function iam(action, parameters = {}, service = "iam") {
     path: "/",
     headers: { accept: "application/json", "content-type": "application/x-www-form-urlencoded" },
     body: queryText({ Action: action, Version: version, ...Object.fromEntries(form) }),
-    aws: [service, dashed(action), ...options],
+    aws: isExtension ? undefined : [service, dashed(action), ...options],
     amberio: AMBERIO[action]?.(parameters),
   };
 }

@@ -18,6 +18,9 @@ const LIFETIMES = [
   [86_400, "1 day"],
   [604_800, "7 days"],
 ];
+const SSE = "x-amz-server-side-encryption";
+/** The headers that say how a version is encrypted, each with its option in the AWS CLI. */
+const ENCRYPTION = { [SSE]: "--server-side-encryption", [`${SSE}-aws-kms-key-id`]: "--ssekms-key-id" };
 
 const nameOf = ({ key }) => key.split("/").at(-1) || key;
 
@@ -89,9 +92,7 @@ async function current(object, head) {
     "last-modified": modified,
     etag,
   } = Object.fromEntries(headers);
-  const stored = headers.filter(([name]) =>
-    /^x-amz-(meta-|object-lock-|server-side-|expiration|storage-class)/.test(name),
-  );
+  const metadata = headers.filter(([name]) => name.startsWith("x-amz-meta-"));
   return [
     Number(length) > 0 && (await preview(object, type)),
     h(
@@ -105,9 +106,24 @@ async function current(object, head) {
       Type: type,
       Modified: moment(modified),
       ETag: etag,
-      ...Object.fromEntries(stored),
+      ...stateOf(Object.fromEntries(headers)),
+      ...Object.fromEntries(metadata),
     }),
   ];
+}
+
+/** What locks, encryption and rules say of a version. */
+function stateOf(headers) {
+  const lock = (name) => headers[`x-amz-object-lock-${name}`];
+  const [, expiry, rule] = headers["x-amz-expiration"]?.match(/expiry-date="(.*?)", rule-id="(.*)"/) ?? [];
+  return {
+    Retained: lock("mode") && `until ${moment(lock("retain-until-date"))}, in ${lock("mode").toLowerCase()} mode`,
+    "Legal hold": lock("legal-hold")?.toLowerCase(),
+    Encryption: { AES256: "SSE-S3", "aws:kms": `SSE-KMS, key ${headers[`${SSE}-aws-kms-key-id`]}` }[headers[SSE]],
+    Expires: expiry && `${moment(expiry)}, by the rule ${rule}`,
+    "Storage class": headers["x-amz-storage-class"],
+    Replication: headers["x-amz-replication-status"]?.toLowerCase(),
+  };
 }
 
 async function preview(object, type) {
@@ -148,7 +164,7 @@ function versionRow(version, changed) {
   ];
 }
 
-function restore({ bucket, key, versionId, modified }, done) {
+async function restore({ bucket, key, versionId, modified }, done) {
   const headers = { "x-amz-copy-source": `${bucket}/${encode(key)}?versionId=${versionId}` };
   const aws = [
     "s3api",
@@ -159,6 +175,12 @@ function restore({ bucket, key, versionId, modified }, done) {
     "--copy-source",
     `${bucket}/${key}?versionId=${versionId}`,
   ];
+  const head = await exchange(objectRequest("HEAD", { bucket, key, versionId }));
+  for (const [name, option] of Object.entries(ENCRYPTION)) {
+    if (!head.getResponseHeader(name)) continue;
+    headers[name] = head.getResponseHeader(name); // a copy does not inherit it, and would be stored as plaintext
+    aws.push(option, headers[name]);
+  }
   const text = `A copy of the version of ${moment(modified)} becomes the current one.`;
   ask({
     title: `Restore ${key}`,

@@ -1,28 +1,18 @@
 // Browses a bucket. The folder is in the URL's fragment, so uploads go on while the user moves around.
 
-import { ask, editor, input } from "../dialogs.js";
-import { $, badge, button, fill, fillTable, h, icon, iconButton, onTyped, toast } from "../dom.js";
+import { showSettings } from "../bucket/settings.js";
+import { ask, input } from "../dialogs.js";
+import { $, badge, button, fill, fillTable, h, icon, iconButton, onTyped } from "../dom.js";
 import { counted, moment, size } from "../format.js";
 import { download, objectRequest, share, showObject } from "../objects/details.js";
 import { linkTo, listPages } from "../objects/listing.js";
 import { droppedFiles, upload } from "../objects/uploads.js";
-import { fieldsOf, ifRefused, inParallel, s3, send } from "../requests.js";
+import { inParallel, send } from "../requests.js";
 
 const DELETES_AT_ONCE = 4;
 
 const selected = new Set();
 let bucket, prefix, pages, rows;
-
-const setting = (method, name, options = [], body = undefined) =>
-  s3(
-    method,
-    { bucket },
-    {
-      query: { [name]: "" },
-      body,
-      aws: ["s3api", `${method.toLowerCase()}-bucket-${name}`, "--bucket", bucket, ...options],
-    },
-  );
 
 export async function start() {
   addEventListener("hashchange", enter);
@@ -31,8 +21,7 @@ export async function start() {
   $("more").onclick = showMore;
   $("delete-selected").onclick = () => remove([...selected]);
   $("new-folder").onclick = newFolder;
-  $("versioning").onclick = switchVersioning;
-  $("policy").onclick = editPolicy;
+  $("settings").onclick = () => showSettings(bucket);
   acceptFiles();
   await enter();
 }
@@ -136,29 +125,4 @@ function remove(entries) {
 function newFolder() {
   const request = ({ name }) => objectRequest("PUT", { bucket, key: `${prefix}${name.replace(/\/$/, "")}/` });
   ask({ title: "New folder", fields: [input("Name", "name")], verb: "Create", request, done: refresh });
-}
-
-async function switchVersioning() {
-  const isOn = fieldsOf(await send(setting("GET", "versioning"))).Status === "Enabled";
-  const status = isOn ? "Suspended" : "Enabled";
-  const body = `<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>`;
-  ask({
-    title: `Versioning is ${isOn ? "on" : "off"}`,
-    text: "With versioning, an object that is overwritten or deleted can be restored. Suspending it keeps the versions so far.",
-    verb: isOn ? "Suspend" : "Enable",
-    request: () => setting("PUT", "versioning", ["--versioning-configuration", `Status=${status}`], body),
-    done: () => toast(`Versioning is ${status.toLowerCase()}`),
-  });
-}
-
-async function editPolicy() {
-  ask({
-    title: `Policy of ${bucket}`,
-    text: "What other accounts and anonymous clients may do. Leave it empty for no policy.",
-    fields: [editor("Policy", "policy", await send(setting("GET", "policy")).catch(ifRefused([404], null)))],
-    verb: "Save",
-    request: ({ policy }) =>
-      policy.trim() ? setting("PUT", "policy", ["--policy", policy], policy) : setting("DELETE", "policy"),
-    done: () => toast("The policy is saved"),
-  });
 }

@@ -1,8 +1,9 @@
 // Users and groups, with their keys, policies and memberships. `kind` is "User" or "Group", as in IAM's actions.
 
-import { ask, askToDelete, choice, input, show, showDrawer } from "../dialogs.js";
-import { $, badge, button, copyable, fillFiltered, fillTable, h, icon, iconButton, rowList } from "../dom.js";
-import { moment } from "../format.js";
+import { ask, askToDelete, choice, input, removalButton, showDrawer } from "../dialogs.js";
+import { $, fillFiltered, fillTable, h, section } from "../dom.js";
+import { holderRow, policiesOf, policiesSection } from "../iam/holders.js";
+import { keysOf, keysSection } from "../iam/keys.js";
 import { iam, listIam } from "../requests.js";
 
 export async function start() {
@@ -26,16 +27,7 @@ async function refresh() {
   );
 }
 
-function rowOf(kind, holder) {
-  const name = holder[`${kind}Name`];
-  const link = button([icon("users"), name], () => showHolder(kind, name), "name");
-  return [
-    link,
-    holder.Arn,
-    moment(holder.CreateDate),
-    iconButton("delete", `Delete ${name}`, () => remove(kind, name)),
-  ];
-}
+const rowOf = (kind, holder) => holderRow(kind, holder, showHolder.bind(null, kind), remove.bind(null, kind));
 
 function create(kind) {
   ask({
@@ -47,90 +39,40 @@ function create(kind) {
   });
 }
 
-/** What a user or group has, each with its `name` and the request for its `removal`. */
-async function belongingsOf(kind, name) {
+/** A user's groups or a group's users, each with its `name` and the request for its `removal`. */
+async function membershipsOf(kind, name) {
   const own = { [`${kind}Name`]: name };
-  const [attached, inline, keys, others] = await Promise.all([
-    listIam(`ListAttached${kind}Policies`, "AttachedPolicies", own),
-    listIam(`List${kind}Policies`, "PolicyNames", own),
-    kind === "User" ? listIam("ListAccessKeys", "AccessKeyMetadata", own) : [],
-    kind === "User" ? listIam("ListGroupsForUser", "Groups", own) : listIam("GetGroup", "Users", own),
-  ]);
-  return {
-    keys: keys.map(({ AccessKeyId, Status }) => ({
-      name: AccessKeyId,
-      Status,
-      removal: iam("DeleteAccessKey", { ...own, AccessKeyId }),
-    })),
-    policies: [
-      ...attached.map(({ PolicyName, PolicyArn }) => ({
-        name: PolicyName,
-        removal: iam(`Detach${kind}Policy`, { ...own, PolicyArn }),
-      })),
-      ...inline.map((PolicyName) => ({
-        name: `${PolicyName} (inline)`,
-        removal: iam(`Delete${kind}Policy`, { ...own, PolicyName }),
-      })),
-    ],
-    memberships: others.map(({ UserName, GroupName }) => ({
-      name: UserName ?? GroupName,
-      removal: iam("RemoveUserFromGroup", { UserName, GroupName, ...own }),
-    })),
-  };
+  const [action, field] = kind === "User" ? ["ListGroupsForUser", "Groups"] : ["GetGroup", "Users"];
+  return (await listIam(action, field, own)).map(({ UserName, GroupName }) => ({
+    name: UserName ?? GroupName,
+    removal: iam("RemoveUserFromGroup", { UserName, GroupName, ...own }),
+  }));
 }
 
 async function remove(kind, name) {
-  const removals = Object.values(await belongingsOf(kind, name))
-    .flat()
-    .map((each) => each.removal);
+  const keys = kind === "User" ? keysOf({ UserName: name }) : [];
+  const belongings = await Promise.all([keys, policiesOf(kind, name), membershipsOf(kind, name)]);
+  const removals = belongings.flat().map((each) => each.removal);
   const text =
     kind === "User" ? "Its keys stop working at once. Its objects stay." : "Its members lose the group's policies.";
   askToDelete(name, text, [...removals, iam(`Delete${kind}`, { [`${kind}Name`]: name })], refresh);
 }
 
 function showHolder(kind, name) {
-  return showDrawer(name, async (done) => {
-    const { keys, policies, memberships } = await belongingsOf(kind, name);
-    const row = (each) => {
-      const title = `Remove ${each.name}`;
-      return [
-        each.name,
-        iconButton("close", title, () =>
-          ask({ title, verb: "Remove", isDangerous: true, request: () => each.removal, done }),
-        ),
-      ];
-    };
-    const keyRow = (key) => [
-      [h("code", key.name), " ", badge(key.Status.toLowerCase(), key.Status === "Active" ? "good" : "")],
-      button(key.Status === "Active" ? "Disable" : "Enable", () => switchKey(name, key, done), "small"),
-      row(key)[1],
-    ];
-    return [
-      section("Policies", "Attach policy", () => attach(kind, name, done), policies.map(row)),
-      kind === "User" && section("Access keys", "Create key", () => createKey(name, done), keys.map(keyRow)),
-      section(
-        kind === "User" ? "Groups" : "Members",
-        kind === "User" ? "Add to group" : "Add user",
-        () => join(kind, name, done),
-        memberships.map(row),
-      ),
+  return showDrawer(name, (done) =>
+    Promise.all([
+      policiesSection(kind, name, done),
+      kind === "User" && keysSection({ UserName: name }, done),
+      membershipsSection(kind, name, done),
       kind === "User" && h("a", { href: `simulator#${encodeURIComponent(name)}` }, `Find out what ${name} may do`),
-    ];
-  });
+    ]),
+  );
 }
 
-const section = (title, verb, add, rows) =>
-  h(
-    "div.card.stack",
-    h("div.spread", h("h3", title), button(verb, add, "small")),
-    rows.length ? rowList(rows) : h("p.hint", "None."),
-  );
-
-async function attach(kind, name, done) {
-  const policies = (await listIam("ListPolicies", "Policies")).map((policy) => [policy.Arn, policy.PolicyName]);
-  const request = ({ PolicyArn }) => iam(`Attach${kind}Policy`, { [`${kind}Name`]: name, PolicyArn });
-  const fields = [choice("Policy", "PolicyArn", [["", "Choose one"], ...policies])];
-  ask({ title: `Attach a policy to ${name}`, fields, verb: "Attach", request, done });
+async function membershipsSection(kind, name, done) {
+  const [title, verb] = kind === "User" ? ["Groups", "Add to group"] : ["Members", "Add user"];
+  const rows = (await membershipsOf(kind, name)).map((each) => [each.name, removalButton(each, done)]);
+  return section(title, { [verb]: () => join(kind, name, done) }, rows);
 }
 
 async function join(kind, name, done) {
@@ -149,34 +91,6 @@ async function join(kind, name, done) {
     fields,
     verb: "Add",
     request,
-    done,
-  });
-}
-
-function createKey(UserName, refreshed) {
-  const done = ({ AccessKey: key }) => {
-    const warning = h("p.notice.warn", "Copy the secret key now. It is never shown again.");
-    show(`New key of ${UserName}`, [
-      warning,
-      h("div", "Access key", copyable(key.AccessKeyId)),
-      h("div", "Secret key", copyable(key.SecretAccessKey)),
-    ]);
-    return refreshed();
-  };
-  ask({
-    title: `Create a key for ${UserName}`,
-    verb: "Create",
-    request: () => iam("CreateAccessKey", { UserName }),
-    done,
-  });
-}
-
-function switchKey(UserName, { name, Status: was }, done) {
-  const [verb, Status] = was === "Active" ? ["Disable", "Inactive"] : ["Enable", "Active"];
-  ask({
-    title: `${verb} ${name}`,
-    verb,
-    request: () => iam("UpdateAccessKey", { UserName, AccessKeyId: name, Status }),
     done,
   });
 }
