@@ -61,39 +61,39 @@ class Gauge(Value, frozen=True):
     type, exposed_as = "gauge", GaugeMetricFamily
 
 
-class Times:
-    """Durations, counted in the buckets of a histogram whose upper bounds are `bounds_s`."""
+class Distribution:
+    """Durations or sizes, counted in the buckets of a histogram whose upper bounds are `bounds`."""
 
-    __slots__ = ("bounds_s", "buckets", "sum_s")
+    __slots__ = ("bounds", "buckets", "total")
 
-    def __init__(self, bounds_s: tuple[float, ...]) -> None:
-        self.bounds_s = bounds_s
-        self.buckets = [0] * (len(bounds_s) + 1)
-        self.sum_s = 0.0
+    def __init__(self, bounds: tuple[float, ...]) -> None:
+        self.bounds = bounds
+        self.buckets = [0] * (len(bounds) + 1)
+        self.total = 0.0
 
-    def add(self, duration_s: float) -> None:
-        """Count one duration."""
-        self.buckets[bisect_left(self.bounds_s, duration_s)] += 1
-        self.sum_s += duration_s
+    def add(self, value: float) -> None:
+        """Count one value."""
+        self.buckets[bisect_left(self.bounds, value)] += 1
+        self.total += value
 
 
 class Histogram(Family, frozen=True, kw_only=True):
-    """How many durations were up to each of `bounds_s`."""
+    """How many values were up to each of `bounds`, which are in the family's unit."""
 
     type = "histogram"
-    bounds_s: tuple[float, ...]
+    bounds: tuple[float, ...]
 
-    def times(self) -> Times:
-        """A new series, without any duration."""
-        return Times(self.bounds_s)
+    def series(self) -> Distribution:
+        """A new series, without any value."""
+        return Distribution(self.bounds)
 
-    def by(self, series: Mapping[Each, Times]) -> Metric:
+    def by(self, series: Mapping[Each, Distribution]) -> Metric:
         """The family of these series."""
         family = HistogramMetricFamily(self.name, self.meaning, labels=self.labels)
-        bounds = (*map(str, self.bounds_s), "+Inf")
-        for labels, times in series.items():
-            totals = map(float, accumulate(times.buckets))
-            family.add_metric(labels, list(zip(bounds, totals, strict=True)), times.sum_s)
+        bounds = (*map(str, self.bounds), "+Inf")
+        for labels, counted in series.items():
+            totals = map(float, accumulate(counted.buckets))
+            family.add_metric(labels, list(zip(bounds, totals, strict=True)), counted.total)
         return family
 
 
@@ -103,11 +103,32 @@ HTTP_REQUEST_SECONDS: Final = Histogram(
     "amberio_http_request_seconds",
     "Time from a request to its answer.",
     ("operation", "status"),
-    bounds_s=(0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0),
+    bounds=(0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0),
 )
 HTTP_RECEIVED_BYTES: Final = Counter("amberio_http_received_bytes", "Bytes of request bodies.", ("operation",))
 HTTP_SENT_BYTES: Final = Counter("amberio_http_sent_bytes", "Bytes of answers, with their headers.", ("operation",))
 S3_ERRORS: Final = Counter("amberio_s3_errors", "S3 requests answered with an error.", ("operation", "code"))
+SIGV4_STAGE_SECONDS: Final = Histogram(
+    "amberio_sigv4_stage_seconds",
+    "Time of each stage of SigV4 that was passed, for a sample of one request in 61: `parse`, `validate` (date, scope "
+    "and headers), `credential` (the lookup, which may ask other nodes) and `signature`.",
+    ("stage",),
+    bounds=(0.000005, 0.00001, 0.000025, 0.00005, 0.0001, 0.00025, 0.001, 0.005, 0.025, 0.1, 1.0),
+)
+UPLOADS_ACTIVE: Final = Gauge(
+    "amberio_uploads_active", "Unfinished multipart uploads. Each is counted by one live node, so sum over all."
+)
+UPLOADS_OLDEST_SECONDS: Final = Gauge("amberio_uploads_oldest_seconds", "The age of the oldest of these uploads.")
+UPLOAD_PART_BYTES: Final = Histogram(
+    "amberio_upload_part_bytes",
+    "Size of each part that was uploaded or copied into a multipart upload.",
+    bounds=tuple(mib * 1024**2 for mib in (1, 5, 8, 16, 32, 64, 128, 512, 1024, 5120)),
+)
+UPLOAD_SECONDS: Final = Histogram(
+    "amberio_upload_seconds",
+    "Time from the creation of a multipart upload to its completion.",
+    bounds=(0.1, 0.5, 1.0, 5.0, 15.0, 60.0, 300.0, 900.0, 3600.0, 86400.0),
+)
 RATE_LIMITED: Final = Counter("amberio_rate_limited", "Requests refused by the rate limit of a key or an account.")
 AUDIT_EVENTS: Final = Counter("amberio_audit_events", "Events recorded in the audit log.", ("kind",))
 AUDIT_LOST: Final = Counter("amberio_audit_lost", "Audit events dropped, as too many waited for the disk.")
@@ -118,7 +139,7 @@ GRPC_CALL_SECONDS: Final = Histogram(
     "amberio_grpc_call_seconds",
     "Time from a gRPC call to its status. The S3 requests that it makes are counted above, too.",
     ("method", "code"),
-    bounds_s=HTTP_REQUEST_SECONDS.bounds_s,
+    bounds=HTTP_REQUEST_SECONDS.bounds,
 )
 GRPC_IN_FLIGHT: Final = Gauge("amberio_grpc_in_flight", "gRPC calls that are being answered.")
 GRPC_CONNECTIONS: Final = Gauge("amberio_grpc_connections", "Open client connections that speak gRPC.")
@@ -135,7 +156,7 @@ PYTHON_GC: Final = Counter("python_gc_collections", "Runs of Python's garbage co
 LOOP_DELAY_SECONDS: Final = Histogram(
     "amberio_loop_delay_seconds",
     "How late the event loop runs a timer; each step of a request waits as long.",
-    bounds_s=(0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0),
+    bounds=(0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0),
 )
 CHECK_FAILING: Final = Gauge("amberio_check_failing", "1 if this check of `/_ready` finds a fault, else 0.", ("check",))
 RELOADS: Final = Counter("amberio_reloads", "Reloads of a part of the configuration.", ("part", "result"))
@@ -147,7 +168,7 @@ BACKGROUND_ERRORS: Final = Counter("amberio_background_errors", "Failed passes o
 COMMIT_SECONDS: Final = Histogram(
     "amberio_commit_seconds",
     "Time of each commit to the registers' database, with its fsync.",
-    bounds_s=(0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 1.0),
+    bounds=(0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 1.0),
 )
 STEPS: Final = Counter("amberio_steps", "Register steps that were committed; many share a commit.")
 STEPS_QUEUED: Final = Gauge("amberio_steps_queued", "Register steps that wait for the disk.")
@@ -279,7 +300,7 @@ ARCHIVE_SECONDS: Final = Histogram(
     "amberio_archive_seconds",
     "Time of each request to the archive.",
     ("operation",),
-    bounds_s=(0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0),
+    bounds=(0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0),
 )
 ARCHIVE_RETRIES: Final = Counter("amberio_archive_retries", "Requests to the archive sent again.", ("operation",))
 ARCHIVE_SENT_BYTES: Final = Counter("amberio_archive_sent_bytes", "Bytes of bodies sent to the archive.")
@@ -305,7 +326,7 @@ VOLUME_REQUEST_SECONDS: Final = Histogram(
     "amberio_volume_request_seconds",
     "Time of each successful request to a volume, with any wait for its limits.",
     ("volume", "operation"),
-    bounds_s=(0.0001, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.1, 0.5, 2.5, 10.0),
+    bounds=(0.0001, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.1, 0.5, 2.5, 10.0),
 )
 VOLUME_BYTES: Final = Counter(
     "amberio_volume_bytes", "Bytes read from and written to volumes.", ("volume", "operation")

@@ -8,6 +8,7 @@ import shutil
 import signal
 import socket
 import sqlite3
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing, suppress
@@ -39,6 +40,27 @@ def parts_of_new(nodes: WatchedNodes, path: str, replicas: int = 3) -> list[Path
     pattern = f"disks/*/*/slots/*/parts/{hashlib.sha256(body).hexdigest()}"
     wait_until(lambda: len([*nodes.root.glob(pattern)]) == replicas)
     return sorted(nodes.root.glob(pattern))
+
+
+def test_by_uploads_each_of_which_one_node_counts_until_it_ends(nodes: WatchedNodes) -> None:
+    def total(name: bytes) -> float:
+        time.sleep(0.5)
+        return sum(float(re.findall(rb"\n%b (\S+)" % name, nodes.scrape(node))[0]) for node in nodes.ports)
+
+    s3 = nodes.client()
+    s3.create_bucket(Bucket="uploads")
+    nodes.upload_in_parts("uploads")
+    for _ in range(5):
+        s3.create_multipart_upload(Bucket="uploads", Key="unfinished")
+    uploads = [
+        s3.list_multipart_uploads(Bucket=each["Name"]).get("Uploads", []) for each in s3.list_buckets()["Buckets"]
+    ]
+    nodes.assert_moved(
+        metrics.UPLOADS_ACTIVE, metrics.UPLOADS_OLDEST_SECONDS, metrics.UPLOAD_PART_BYTES, metrics.UPLOAD_SECONDS,
+        metrics.SIGV4_STAGE_SECONDS,
+    )  # fmt: skip
+    wait_until(lambda: total(b"amberio_uploads_active") == sum(map(len, uploads)))
+    assert total(b"amberio_upload_part_bytes_sum") == PART_BYTES
 
 
 def test_by_starting_and_reloading(nodes: WatchedNodes) -> None:

@@ -78,10 +78,14 @@ def test_every_query_of_a_dashboard_and_every_metric_of_an_alert_has_data(tmp_pa
     assert len(empty) > 90
     nodes, soak, (port,) = watched(tmp_path), SoakMetrics(), free_ports(1)
     jobs = {"amberio": list(nodes.ports.values()), "soak": [port]}
+    nodes.allow_rules()
     with prometheus(tmp_path, jobs) as url, running(nodes), soak.served(f"127.0.0.1:{port}"):
+        nodes.set_rules()
         end_s = time.monotonic() + PATIENCE_S
         while empty and time.monotonic() < end_s:
             nodes.work()
+            nodes.upload_in_parts("source")
+            nodes.authenticate()
             nodes.use_a_volume()
             soak.count(Soaked(1, "soak-quiet", "accepted", "", 4.0))
             time.sleep(1)

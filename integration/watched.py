@@ -7,9 +7,11 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+from impl.access.auth.stages import SAMPLE_EVERY
 from impl.metrics import Family
 from impl.tests.moved import moved
 from integration.grpc_client import PATIENCE_S, GrpcNodes, credentials
+from integration.s3_cluster import KEYS
 
 PART_BYTES = 100_000
 ROOT_KEY = {"access_key_id": "AKIAROOT", "secret": "root-secret", "token": "root-token-0123456789", "root": True}
@@ -54,6 +56,40 @@ class WatchedNodes(GrpcNodes):
         client.call("PutObject", "bucket/large", data=os.urandom(PART_BYTES))
         for method, key, expected in (("GET", "large", 200), ("GET", "missing", 404), ("POST", "new?uploads", 200)):
             assert self.ask("n2", method, f"/bucket/{key}", b"", keys).status == expected
+
+    def allow_rules(self) -> None:
+        """Before the start: make lifecycle passes frequent, and the cluster a target of its own replication."""
+        key = {"access_key_id": "AKIAALICE", "secret_access_key": KEYS["AKIAALICE"], "accounts": ["*"]}
+        target = {"name": "self", "kind": "s3", "url": f"http://127.0.0.1:{self.ports['n2']}", "allow_http": True}
+        self.s3 = {**(self.s3 or {}), "rules": {"lifecycle_every_s": 1, "targets": [target | key]}}
+
+    def set_rules(self) -> None:
+        """Replicate the bucket `source` to `replicas`, where objects expire at once."""
+        s3, on = self.client(), {"Status": "Enabled", "Prefix": ""}
+        for bucket in ("source", "replicas"):
+            s3.create_bucket(Bucket=bucket, ObjectLockEnabledForBucket=True)
+        copying = {
+            "Role": "arn:aws:iam:::role/self",
+            "Rules": [on | {"Destination": {"Bucket": "arn:aws:s3:::replicas"}}],
+        }
+        s3.put_bucket_replication(Bucket="source", ReplicationConfiguration=copying)
+        expiring = {"Rules": [on | {"Expiration": {"Date": "2020-01-01T00:00:00Z"}}]}
+        s3.put_bucket_lifecycle_configuration(Bucket="replicas", LifecycleConfiguration=expiring)
+
+    def upload_in_parts(self, bucket: str) -> None:
+        """Begin an upload at one node, and complete it at another."""
+        s3, upload = self.client(), {"Bucket": bucket, "Key": "in-parts"}
+        upload["UploadId"] = self.client("n3").create_multipart_upload(**upload)["UploadId"]
+        etag = s3.upload_part(**upload, PartNumber=1, Body=bytes(PART_BYTES))["ETag"]
+        s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": etag}]})
+
+    def authenticate(self) -> None:
+        """A call to IAM, a denial, and enough signed requests for one to be timed."""
+        assert self.ask("n1", "POST", "/", b"Action=ListUsers", credentials("AKIAALICE")).status == 200
+        assert self.ask("n1", "GET", "/bucket").status == 403
+        s3 = self.client()
+        for _ in range(SAMPLE_EVERY):
+            s3.head_bucket(Bucket="bucket")
 
     def use_a_volume(self) -> None:
         """Create a volume, unless it exists, and discard its sector."""

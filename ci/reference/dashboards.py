@@ -26,6 +26,11 @@ def _by(labels: str, query: Callable[[Any, str, str], str], family: m.Family, wh
     return {" ".join("{{" + label + "}}" for label in labels.split(",")): query(family, labels, where)}
 
 
+def _most(family: m.Family, by: str = "", where: str = "") -> str:
+    """The highest value of a gauge; also for one that each node reports of the whole cluster."""
+    return f"max by ({by}) ({series(family.name, where)})"
+
+
 def _rates(**families: m.Counter | m.Histogram) -> dict[str, str]:
     """A line for each family."""
     return {legend.replace("_", " "): rate(family) for legend, family in families.items()}
@@ -33,7 +38,7 @@ def _rates(**families: m.Counter | m.Histogram) -> dict[str, str]:
 
 _CLUSTER: Final = (
     _stat("Nodes up", "none", f"sum({series('up')})"),
-    _stat("Slots without a quorum", "none", f"max({series(m.SLOTS_WITHOUT_QUORUM.name)})"),
+    _stat("Slots without a quorum", "none", _most(m.SLOTS_WITHOUT_QUORUM)),
     _stat("Failing checks", "none", value(m.CHECK_FAILING)),
     _stat("Since the last start", "s", f"time() - max({series(m.START_TIME_SECONDS.name)})"),
     Panel("Requests", "reqps", _by(PER_NODE, rate, m.HTTP_REQUEST_SECONDS)),
@@ -64,9 +69,42 @@ _REQUESTS: Final = (
     Panel("In progress", "none", {"HTTP": value(m.HTTP_IN_FLIGHT), "gRPC": value(m.GRPC_IN_FLIGHT)}),
     Panel("Limited resources in use", "short", _by("resource", value, m.IN_USE)),
     Panel("Multipart uploads", "reqps", _by("operation", rate, m.HTTP_REQUEST_SECONDS, _MULTIPART)),
+    Panel("Unfinished uploads", "short", {"uploads": value(m.UPLOADS_ACTIVE)}),
+    Panel("Size of parts", "bytes", {"median": _P50(m.UPLOAD_PART_BYTES), "p99": _P99(m.UPLOAD_PART_BYTES)}),
+    Panel(
+        "Age of uploads", "s", {"at completion, p99": _P99(m.UPLOAD_SECONDS), "oldest": _most(m.UPLOADS_OLDEST_SECONDS)}
+    ),
     Panel("gRPC calls", "reqps", _by("method,code", rate, m.GRPC_CALL_SECONDS)),
     Panel("gRPC latency, p99", "s", _by("method", _P99, m.GRPC_CALL_SECONDS, 'method=~".*(Object|Bucket).*"')),
     Panel("gRPC connections", "none", _by(PER_NODE, value, m.GRPC_CONNECTIONS)),
+)
+_IAM: Final = 'operation=~"(iam|sts)_.*"'
+_DENIED: Final = 'status="403"'
+_REFUSED: Final = 'code=~"AccessDenied|InvalidAccessKeyId|SignatureDoesNotMatch|RequestTimeTooSkewed|.*Token"'
+_ACCESS: Final = (
+    _stat("Denied", "reqps", rate(m.HTTP_REQUEST_SECONDS, where=_DENIED)),
+    _stat("Rate limited", "reqps", rate(m.RATE_LIMITED)),
+    _stat("Audit events lost", "ops", rate(m.AUDIT_LOST)),
+    _stat("Master keys missing", "none", _most(m.MASTER_KEYS_MISSING)),
+    Panel("IAM and STS calls", "reqps", _by("operation,status", rate, m.HTTP_REQUEST_SECONDS, _IAM)),
+    Panel("IAM and STS latency, p99", "s", _by("operation", _P99, m.HTTP_REQUEST_SECONDS, _IAM)),
+    Panel("Stages of SigV4, p99", "s", _by("stage", _P99, m.SIGV4_STAGE_SECONDS)),
+    Panel("Denials by operation", "reqps", _by("operation", rate, m.HTTP_REQUEST_SECONDS, _DENIED)),
+    Panel("Denials by code", "reqps", _by("code", rate, m.S3_ERRORS, _REFUSED)),
+    Panel("Audit events", "ops", _by("kind", rate, m.AUDIT_EVENTS)),
+)
+_PASSES: Final = series(f"{m.BACKGROUND_LOOKS.name}_total", 'task="lifecycle"')
+_RULES: Final = (
+    _stat("Largest backlog of a target", "short", _most(m.UNDELIVERED)),
+    _stat("Longest lag of a target", "s", _most(m.UNDELIVERED_OLDEST_SECONDS)),
+    _stat("Replicated", "Bps", rate(m.REPLICATED_BYTES)),
+    _stat("Fewest lifecycle passes of a node in 24 h", "none", f"round(min(increase({_PASSES}[1d])))"),
+    Panel("Changes that a target is owed", "short", _by("target", _most, m.UNDELIVERED)),
+    Panel("Lag of replication and notifications", "s", _by("target", _most, m.UNDELIVERED_OLDEST_SECONDS)),
+    Panel("Deliveries", "ops", _by("target,outcome", rate, m.DELIVERIES)),
+    Panel("Replication traffic", "Bps", _by("target", rate, m.REPLICATED_BYTES)),
+    Panel("Lifecycle steps", "ops", _by("action", rate, m.LIFECYCLE_STEPS)),
+    Panel("Lifecycle steps put off", "ops", _by(PER_NODE, rate, m.LIFECYCLE_ERRORS)),
 )
 _USED: Final = f"1 - {series(m.DISK_FREE_BYTES.name)} / {series(m.DISK_SIZE_BYTES.name)}"
 _DISKS: Final = (
@@ -86,9 +124,9 @@ _DISKS: Final = (
 )
 _ARCHIVE: Final = (
     _stat("Nodes that reach it", "none", value(m.ARCHIVE_UP)),
-    _stat("Lag", "s", f"max({series(m.UNSHIPPED_OLDEST_SECONDS.name)})"),
-    _stat("Largest backlog", "bytes", f"max({series(m.UNSHIPPED_BYTES.name)})"),
-    _stat("Most objects set aside", "none", f"max({series(m.SET_ASIDE.name)})"),
+    _stat("Lag", "s", _most(m.UNSHIPPED_OLDEST_SECONDS)),
+    _stat("Largest backlog", "bytes", _most(m.UNSHIPPED_BYTES)),
+    _stat("Most objects set aside", "none", _most(m.SET_ASIDE)),
     Panel("Lag", "s", _by(PER_NODE, value, m.UNSHIPPED_OLDEST_SECONDS)),
     Panel("Backlog", "bytes", _by(PER_NODE, value, m.UNSHIPPED_BYTES)),
     Panel("Shipments", "ops", _rates(shipped=m.SHIPPED, settled=m.SETTLED, failed=m.SHIPPING_FAILURES)),
@@ -125,6 +163,8 @@ _HARNESS: Final = (
 DASHBOARDS: Final = {
     "cluster": Dashboard("cluster", m.CHECK_FAILING.name, _CLUSTER),
     "s3": Dashboard("S3 and gRPC", m.CHECK_FAILING.name, _REQUESTS),
+    "access": Dashboard("IAM and access", m.CHECK_FAILING.name, _ACCESS),
+    "rules": Dashboard("lifecycle and replication", m.CHECK_FAILING.name, _RULES),
     "disks": Dashboard("disks", m.CHECK_FAILING.name, _DISKS),
     "archive": Dashboard("archive", m.ARCHIVE_UP.name, _ARCHIVE),
     "block": Dashboard("block volumes", m.VOLUMES_ATTACHED.name, _BLOCK),

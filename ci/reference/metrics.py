@@ -11,7 +11,9 @@ SECTIONS: Final = {
     metrics.DISK_UP: "Disks, and the parts of large bodies",
     metrics.SLOTS_WITHOUT_QUORUM: "Between nodes",
     metrics.HEALING_BEHIND: "Healing",
+    metrics.LIFECYCLE_STEPS: "The rules of buckets",
     metrics.ARCHIVE_UP: "The archive",
+    metrics.MASTER_KEYS_MISSING: "Encryption",
 }
 """Each title, by the first family below it."""
 _HEADER: Final = ("| metric | type | labels | unit | meaning |", "|---|---|---|---|---|")

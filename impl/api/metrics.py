@@ -33,13 +33,13 @@ CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 log = structlog.get_logger(__name__)
 
 
-class Series(metrics.Times):
+class Series(metrics.Distribution):
     """Requests of one operation and status: their latencies, and the bytes of both bodies."""
 
     __slots__ = ("received_bytes", "sent_bytes")
 
     def __init__(self) -> None:
-        super().__init__(metrics.HTTP_REQUEST_SECONDS.bounds_s)
+        super().__init__(metrics.HTTP_REQUEST_SECONDS.bounds)
         self.received_bytes = 0
         self.sent_bytes = 0
 
@@ -121,7 +121,7 @@ class ProcessMetrics(Collector):
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._started_s = clock.now_ms() / 1000
-        self._delays = metrics.LOOP_DELAY_SECONDS.times()
+        self._delays = metrics.LOOP_DELAY_SECONDS.series()
 
     async def measure_delay(self) -> None:
         """The step of a background task: how much later than requested does a short sleep end?"""

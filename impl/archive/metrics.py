@@ -9,7 +9,7 @@ from prometheus_client.registry import Collector
 
 from impl import metrics
 from impl.archive.retries import State
-from impl.metrics import Times
+from impl.metrics import Distribution
 
 OK: Final = "ok"
 CANCELLED: Final = "cancelled"
@@ -41,12 +41,12 @@ class ArchiveMetrics(Collector):
         self.opened = 0
         self._requests: Counter[tuple[str, str]] = Counter()
         self._retries: Counter[str] = Counter()
-        self._times: dict[str, Times] = {}
+        self._times: dict[str, Distribution] = {}
 
     def record(self, operation: str, outcome: str, seconds: float) -> None:
         """Count a request that took so many seconds; `outcome` is `OK`, `CANCELLED`, or an error's code."""
         self._requests[operation, outcome] += 1
-        self._times.setdefault(operation, metrics.ARCHIVE_SECONDS.times()).add(seconds)
+        self._times.setdefault(operation, metrics.ARCHIVE_SECONDS.series()).add(seconds)
 
     def retried(self, operation: str) -> None:
         """Count a request that is about to be sent again."""

@@ -1,12 +1,15 @@
 """This node's own records, read without a quorum: for the internal API and for tools."""
 
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from typing import Final
 
 from impl.errors import NeverWritten
 from impl.model import Head, Register
 from impl.storage.face import ReplicaState
 from impl.storage.parts import PartStore
 from impl.storage.slotlets import Slotlet
+
+SCAN_ROWS: Final = 250
 
 
 class Local:
@@ -19,6 +22,16 @@ class Local:
     async def register(self, slot: int, path: str) -> Register:
         """The register of a path; virgin if this node has no record of it."""
         return await self._store.read(path)
+
+    async def live_heads(self, prefix: str) -> AsyncIterator[tuple[str, Head]]:
+        """The paths with this prefix that are not deleted here, with their heads. Other nodes may have newer ones."""
+        after, has_more = None, True
+        while has_more:
+            rows = await self._store.scan(prefix, after, SCAN_ROWS, with_tombstones=False)
+            for path, register in rows.registers:
+                if register.head is not None and not register.head.deleted:
+                    yield path, register.head
+            after, has_more = rows.end, rows.has_more
 
     async def put_part(self, slot: int, digest: str, pieces: list[bytes]) -> bool:
         """Store a part; True if it was here already."""

@@ -84,6 +84,7 @@ from impl.server.receiving import receive
 from impl.server.reloading import Reloads
 from impl.server.sharing import Shared, share
 from impl.server.stopping import RESTART, StopSignals, first_of
+from impl.server.upload_metrics import UploadMetrics
 from impl.storage.layout import replacement
 
 YOUNG_OBJECTS_MAX = 10_000
@@ -217,12 +218,13 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
             node.node, settings.s3, verifier, RealClock(), iam=iam.handle, encryption=encryption, writers=writers
         )
         node.run(s3.jobs(RealCourier()))
+        node.run(UploadMetrics(node, s3.upload_meter, RealClock()))
         quotas = s3.buckets.quotas
         guard = Guard(
             node.node, verifier, RealClock(), settings.native, settings.monitoring, s3.bucket_guard, quotas=quotas
         )
         block = BlockServer(settings, node.node)
-        node.collectors += (block.service,)
+        node.collectors += (block.service, verifier.stages)
         admin_routes = admin.routes(
             VolumesAdmin(block.service, admin.relay),
             BucketsAdmin(node.node, quotas, RealRandom()),

@@ -21,7 +21,7 @@ class StoreMetrics(Collector):
 
     def __init__(self, store: Store) -> None:
         self._store = store
-        self._times = metrics.COMMIT_SECONDS.times()
+        self._times = metrics.COMMIT_SECONDS.series()
         self._steps = 0
         self.rotten_rows = 0
 

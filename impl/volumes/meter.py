@@ -18,7 +18,7 @@ class Meter:
     """Statistics by operation, and two token buckets: one of requests, and one of bytes."""
 
     def __init__(self, clock: Clock) -> None:
-        self.times = defaultdict[str, metrics.Times](metrics.VOLUME_REQUEST_SECONDS.times)
+        self.times = defaultdict[str, metrics.Distribution](metrics.VOLUME_REQUEST_SECONDS.series)
         self.size_bytes = Counter[str]()
         self.errors = Counter[str]()
         self.throttled_s = 0.0

@@ -15,6 +15,7 @@ from impl.access.auth.canonical import Pairs, canonical_pairs, canonical_path, c
 from impl.access.auth.claim import ONLY_SIGV4, Claim, header_claim, header_time, is_presigned, query_claim
 from impl.access.auth.payload import UNSIGNED, Payload, declared_payload, payload_of
 from impl.access.auth.signing import QUERY_SERVICES, SERVICE, ChunkChain, SigningKeys, fits, string_to_sign
+from impl.access.auth.stages import StageTimes
 from impl.access.credentials import ANONYMOUS, Credential, Identity, KeyRing
 from impl.access.denials import Denied
 from impl.access.errors import (
@@ -28,6 +29,7 @@ from impl.access.errors import (
     SignatureDoesNotMatch,
 )
 from impl.access.iam.directory import Directory
+from impl.doors import RealClock
 
 SKEW_S: Final = 15 * 60
 SIMPLE_KEY: Final = b"x-access-key"
@@ -73,6 +75,7 @@ class Verifier:
     ) -> None:
         self.directory = directory
         self.keys = keys
+        self.stages = StageTimes(RealClock() if directory is None else directory.clock)
         self._region = region
         self._simple_keys = simple_keys
         self._signature_v2 = signature_v2
@@ -106,10 +109,9 @@ class Verifier:
             if headers[b"authorization"].startswith(version_2.SCHEME):
                 second = version_2.header_claim(headers[b"authorization"])
                 return await self._signed_v2(AuthKind.HEADER, second, method, resource, query, headers, now_s)
-            return await self._signed(AuthKind.HEADER, header_claim(headers), method, path, pairs, headers, now_s)
+            return await self._signed(AuthKind.HEADER, method, path, pairs, headers, now_s)
         if presigned:
-            claim = query_claim(pairs, headers)
-            return await self._signed(AuthKind.QUERY, claim, method, path, _signed_pairs(pairs), headers, now_s)
+            return await self._signed(AuthKind.QUERY, method, path, pairs, headers, now_s)
         if pairs and version_2.is_presigned(arguments := version_2.arguments_of(query)):
             second = version_2.query_claim(arguments)
             return await self._signed_v2(AuthKind.QUERY, second, method, resource, query, headers, now_s)
@@ -157,6 +159,11 @@ class Verifier:
         Raises InvalidAccessKeyId, InvalidToken, ExpiredToken, SignatureDoesNotMatch, and the claim's own error if the
         scope is not that of our S3.
         """
+        self._check_scope(claim)
+        credential = await self._credential(claim.access_key_id, token)
+        return credential.identity, self._check_signature(credential, claim, texts)
+
+    def _check_scope(self, claim: Claim) -> None:
         if claim.scope.service != SERVICE:
             raise claim.malformed(
                 f"the credential's service is {claim.scope.service[:40]!r}; this endpoint belongs to {SERVICE!r}"
@@ -165,8 +172,6 @@ class Verifier:
             raise claim.malformed(
                 f"the region {claim.scope.region[:64]!r} is wrong; expecting {self._region!r}", Region=self._region
             )
-        credential = await self._credential(claim.access_key_id, token)
-        return credential.identity, self._check_signature(credential, claim, texts)
 
     def _check_signature(self, credential: Credential, claim: Claim, texts: Iterable[bytes]) -> bytes:
         key = self._signing_keys.get(credential, claim.scope)
@@ -191,22 +196,27 @@ class Verifier:
         return credential.identity
 
     async def _signed(
-        self,
-        kind: AuthKind,
-        claim: Claim,
-        method: str,
-        path: str,
-        pairs: Pairs,
-        headers: Mapping[bytes, bytes],
-        now_s: float,
+        self, kind: AuthKind, method: str, path: str, pairs: Pairs, headers: Mapping[bytes, bytes], now_s: float
     ) -> Verified:
+        passed = self.stages.begin()
+        if kind is AuthKind.HEADER:
+            claim = header_claim(headers)
+        else:
+            claim, pairs = query_claim(pairs, headers), _signed_pairs(pairs)
+        passed("parse")
         _check_time(claim, now_s)
         _check_headers(claim, headers)
-        identity, key = await self.check(claim, _texts(claim, method, path, pairs, headers), _token(pairs, headers))
+        self._check_scope(claim)
+        passed("validate")
+        credential = await self._credential(claim.access_key_id, _token(pairs, headers))
+        passed("credential")
+        key = self._check_signature(credential, claim, _texts(claim, method, path, pairs, headers))
+        passed("signature")
         chain = None
         if claim.payload.startswith("STREAMING"):
             chain = ChunkChain(key, claim.timestamp, claim.scope, claim.signature)
-        return Verified(identity, kind, payload_of(claim.payload, headers.get(b"content-encoding", b""), chain))
+        payload = payload_of(claim.payload, headers.get(b"content-encoding", b""), chain)
+        return Verified(credential.identity, kind, payload)
 
     async def _signed_v2(
         self,

@@ -206,7 +206,7 @@ class VolumesAdmin:
             return VolumeStatistics({}, 0.0)
         times = {kind: meter.times[kind] for kind in sorted({*meter.times, *meter.errors})}
         operations = {
-            kind: Traffic(sum(of.buckets), meter.size_bytes[kind], of.sum_s, meter.errors[kind])
+            kind: Traffic(sum(of.buckets), meter.size_bytes[kind], of.total, meter.errors[kind])
             for kind, of in times.items()
         }
         return VolumeStatistics(operations, meter.throttled_s)

@@ -15,7 +15,7 @@ class GrpcMetrics(Collector):
     def __init__(self) -> None:
         self.calls: Sized = ()
         self.connections: Sized = ()
-        self._times = defaultdict[tuple[str, str], metrics.Times](metrics.GRPC_CALL_SECONDS.times)
+        self._times = defaultdict[tuple[str, str], metrics.Distribution](metrics.GRPC_CALL_SECONDS.series)
 
     def count(self, method: str, code: str, latency_s: float) -> None:
         """Record a finished call."""

@@ -30,6 +30,7 @@ from impl.api.s3.jobs.log_records import Served
 from impl.api.s3.jobs.replicator import Replicator
 from impl.api.s3.jobs.running import Jobs
 from impl.api.s3.object import locks, replicas
+from impl.api.s3.object.multipart import UploadMeter
 from impl.api.s3.object.object_keys import ObjectKeys
 from impl.api.s3.object.objects import PUT_BYTES_MAX
 from impl.api.s3.routing import operation_of
@@ -85,7 +86,8 @@ class S3Api:
         self._access = Access(node, self._buckets, clock, settings.anonymous)
         self._keys = ObjectKeys(encryption or Encryption.without_keys(node), settings.customer_keys_without_tls)
         self._logs = AccessLogs(self._buckets, self._keys.encryption, clock, self._target_of)
-        self._handlers = Handlers(node, self._buckets, clock, settings.part_bytes_min, self._keys)
+        self.upload_meter = UploadMeter()
+        self._handlers = self._handlers_on(node)
 
     def routes(self) -> tuple[Route, ...]:
         """The S3 route: all paths that no other API serves, and every path on a host that names a bucket.
@@ -244,8 +246,11 @@ class S3Api:
         """The handlers, on a view of the node that shows only what the request may read."""
         if not admitted.deferred:
             return self._handlers
-        node = checked_view(self._node, admitted.deferred)
-        return Handlers(node, self._buckets, self._clock, self._settings.part_bytes_min, self._keys)
+        return self._handlers_on(checked_view(self._node, admitted.deferred))
+
+    def _handlers_on(self, node: ObjectNode) -> Handlers:
+        part_bytes_min = self._settings.part_bytes_min
+        return Handlers(node, self._buckets, self._clock, part_bytes_min, self._keys, meter=self.upload_meter)
 
 
 def _as_path(about: Target) -> str:

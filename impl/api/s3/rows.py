@@ -18,7 +18,7 @@ from impl.api.s3.call import Call
 from impl.api.s3.object.amendments import Amendments
 from impl.api.s3.object.deletes import Deletes
 from impl.api.s3.object.locks import Locks
-from impl.api.s3.object.multipart import Multipart
+from impl.api.s3.object.multipart import Multipart, UploadMeter
 from impl.api.s3.object.object_attributes import ObjectAttributes
 from impl.api.s3.object.object_keys import ObjectKeys
 from impl.api.s3.object.objects import Objects
@@ -37,7 +37,16 @@ Handle = Callable[[Call], Awaitable[Answer]]
 class Handlers:
     """The handlers of all operations, on one node."""
 
-    def __init__(self, node: ObjectNode, buckets: Buckets, clock: Clock, part_bytes_min: int, keys: ObjectKeys) -> None:
+    def __init__(
+        self,
+        node: ObjectNode,
+        buckets: Buckets,
+        clock: Clock,
+        part_bytes_min: int,
+        keys: ObjectKeys,
+        *,
+        meter: UploadMeter,
+    ) -> None:
         self.buckets = buckets
         self.configuration = Configuration(node, buckets, clock)
         self.properties = Properties(self.configuration)
@@ -50,7 +59,7 @@ class Handlers:
         self.locks = Locks(self.objects, self.amendments)
         self.rules = Rules(self.configuration, buckets)
         self.restores = Restores(buckets, self.objects, self.amendments)
-        self.multipart = Multipart(node, buckets, self.objects, clock, part_bytes_min)
+        self.multipart = Multipart(node, buckets, self.objects, clock, part_bytes_min, meter=meter)
         self.queries = Queries(node, self.objects)
         self.posts = Posts(self.objects)
 

@@ -10,6 +10,7 @@ from typing import Final
 
 import msgspec
 
+from impl import metrics
 from impl.access.bucket import Bucket
 from impl.api import conditions
 from impl.api.http.exchange import Answer
@@ -65,12 +66,30 @@ class UploadPage(msgspec.Struct, frozen=True):
     next_after: str | None
 
 
+class UploadMeter:
+    """The parts and the completed uploads that one node has served."""
+
+    def __init__(self) -> None:
+        self.part_sizes = metrics.UPLOAD_PART_BYTES.series()
+        self.durations = metrics.UPLOAD_SECONDS.series()
+
+
 class Multipart:
     """The operations on multipart uploads."""
 
-    def __init__(self, node: ObjectNode, buckets: Buckets, objects: Objects, clock: Clock, part_bytes_min: int) -> None:
+    def __init__(
+        self,
+        node: ObjectNode,
+        buckets: Buckets,
+        objects: Objects,
+        clock: Clock,
+        part_bytes_min: int,
+        *,
+        meter: UploadMeter,
+    ) -> None:
         self._node = node
         self.registers = UploadRegisters(node)
+        self._meter = meter
         self._buckets = buckets
         self._objects = objects
         self._keys = objects.keys
@@ -155,6 +174,7 @@ class Multipart:
         except NoSuchUpload:  # it ended while the body arrived, and may have missed this part
             await self._node.delete(part_path(upload_id, number), condition=NO_CONDITION, write_id=None)
             raise
+        self._meter.part_sizes.add(stored.size_bytes)
         return stored
 
     async def _copied(self, call: Call, algorithm: Algorithm | None) -> CheckedBody:
@@ -223,6 +243,7 @@ class Multipart:
         await self._buckets.guard.settle(call.found, call.path, written, call.request.request_id)
         with once_written("complete, but the upload is not gone yet"):
             await self.registers.end(upload_path(call.bucket, call.key, upload_id))
+        self._meter.durations.add(max(0, self._clock.now_ms() - upload.updated_at_ms) / 1000)
         return self._completed(call, written, checksum, kept + metadata.of_part_sizes(sizes))
 
     async def _is_over(self, call: Call) -> bool:

@@ -1,0 +1,63 @@
+"""The metrics of multipart uploads.
+
+An upload may begin at one node and end at another, or outlive a process, so requests cannot count the active ones. Each
+node counts those of its own registers that fall to it. That needs no message, but misses what it has yet to heal.
+"""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Final
+
+from prometheus_client import Metric
+
+from impl import metrics
+from impl.api.s3.object.multipart import UploadMeter
+from impl.api.walking import is_ours
+from impl.background import BackgroundTask
+from impl.doors import Clock
+from impl.errors import AmberioError
+from impl.model import UPLOADS_START
+from impl.node.life.running import Running
+
+COUNT_EVERY_S: Final = 5.0
+RESTS_PER_COUNT: Final = 100
+"""A node rests at least this many times as long as the last count took."""
+
+
+class UploadMetrics:
+    """A job for `Running.run`."""
+
+    def __init__(self, running: Running, meter: UploadMeter, clock: Clock) -> None:
+        self.tasks = (BackgroundTask("counting uploads", self._look, self._rest, rests_first=True),)
+        self._running = running
+        self._meter = meter
+        self._clock = clock
+        self._active = 0
+        self._oldest_s = 0.0
+        self._took_s = 0.0
+
+    def collect(self) -> Iterator[Metric]:
+        """The metrics, for Prometheus."""
+        yield metrics.UPLOADS_ACTIVE.of(self._active)
+        yield metrics.UPLOADS_OLDEST_SECONDS.of(self._oldest_s)
+        yield metrics.UPLOAD_PART_BYTES.by({(): self._meter.part_sizes})
+        yield metrics.UPLOAD_SECONDS.by({(): self._meter.durations})
+
+    async def close(self) -> None:
+        """Stop counting."""
+        await self.tasks[0].close()
+
+    async def _look(self) -> None:
+        with suppress(AmberioError):  # a disk has failed, which is reported elsewhere; the last count stays
+            await self._count()
+
+    async def _count(self) -> None:
+        began_s, now_ms = self._clock.monotonic_s(), self._clock.now_ms()
+        active = oldest_ms = 0
+        async for path, head in self._running.replica.live_heads(UPLOADS_START):
+            if is_ours(self._running.node, path):
+                active, oldest_ms = active + 1, max(oldest_ms, now_ms - head.updated_at_ms)
+        self._active, self._oldest_s, self._took_s = active, oldest_ms / 1000, self._clock.monotonic_s() - began_s
+
+    async def _rest(self) -> None:
+        await self._clock.sleep(max(COUNT_EVERY_S, RESTS_PER_COUNT * self._took_s))
