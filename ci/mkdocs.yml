@@ -27,6 +27,7 @@ nav:
   - Verify your own Raft: consensus.md
   - How-to:
       - Set up a server: quickstart.md
+      - Come from MinIO: from-minio.md
       - Run three nodes: cluster.md
       - Connect an S3 client: clients.md
       - Manage access: access.md

@@ -260,3 +260,8 @@ def test_the_shell_completes_commands(nodes: Administered, monkeypatch: pytest.M
         monkeypatch.setenv(name, value)
     monkeypatch.setenv("COMP_CWORD", "2")
     assert nodes.amberio().out.split() == ["quota"]
+
+
+def test_the_table_of_audit_events_names_the_user_and_not_only_its_account(nodes: Administered) -> None:
+    nodes.amberio("groups", "create", "by-a-user", **nodes.user("erin", ["iam:CreateGroup"], ["*"]))
+    assert "user/erin" in nodes.amberio("audit", "list", "--search", "by-a-user").out

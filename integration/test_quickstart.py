@@ -85,6 +85,8 @@ def test_what_is_printed_works_when_pasted_and_the_next_start_keeps_keys_and_dat
         assert f"console is at http://127.0.0.1:{port}/_console" in first.printed
         printed = first.paste(shell)
         assert "make_bucket: photos" in printed and printed.endswith("hello")
+        script = "\n".join([*re.findall("^  (export .*)$", first.printed, re.MULTILINE), "amberio buckets list"])
+        assert "photos" in subprocess.check_output(["bash", "-c", script], env=shell, text=True)
         assert first.interrupt() == 0
     exposed = [file for file in (data, *data.iterdir()) if stat.S_IMODE(file.stat().st_mode) & 0o077]
     assert exposed == []

@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Mapping
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -30,11 +30,8 @@ def list_events(
 ) -> None:
     """Show the newest events of all nodes. Ends with 1 if those of a node are missing."""
     page = session.admin("GET", "/audit", kind=kind, search=search, since_ms=_ago_ms(since), limit=limit)
-    fields = ("status", "operation", "resource", "account", "access_key_id", "source_ip", "details")
-    rows = [(moment(event["time_ms"]), *(event[name] or None for name in fields)) for event in page["events"]]
-    session.show(
-        page["events"], table(("time", "status", "operation", "on", "account", "key", "from", "details"), rows)
-    )
+    titles = ("time", "status", "operation", "on", "account", "by", "key", "from", "details")
+    session.show(page["events"], table(titles, [_row(event) for event in page["events"]]))
     _end(page["missing"])
 
 
@@ -47,6 +44,12 @@ def export(session: Session, kind: Kind = None, search: Search = None, since: Si
         for event in page["events"]:
             print_json(event)
     _end(missing)
+
+
+def _row(event: Mapping[str, Any]) -> tuple[object, ...]:
+    shown = {**event, "principal": event["principal"].rpartition(":")[2]}
+    fields = ("status", "operation", "resource", "account", "principal", "access_key_id", "source_ip", "details")
+    return moment(event["time_ms"]), *(shown[name] or None for name in fields)
 
 
 def _ago_ms(seconds: int | None) -> int:

@@ -16,11 +16,13 @@ from impl.errors import AmberioError
 from impl.host.private_files import PRIVATE_UMASK
 from impl.node.life.opening import accept_copies, initialise
 from impl.server.main import from_cluster, from_file, run, serve
+from impl.server.process import version
 from impl.server.program import PROGRAM, complain
 
 JOIN_WAIT_S: Final = 30.0
 DRAIN_WAIT_S: Final = 30.0
 HELP: Final = ("-h", "--help")
+VERSION: Final = "--version"
 COMPLETION: Final = ("--install-completion", "--show-completion")
 
 EXIT_CODES: Final = {
@@ -97,8 +99,21 @@ def commands(called: str = "") -> TyperGroup:
 
 def with_command(arguments: Sequence[str]) -> list[str]:
     """The arguments, with `start` in front if they begin with an option."""
-    is_implied = bool(arguments) and arguments[0].startswith("-") and arguments[0] not in (*HELP, *COMPLETION)
+    is_implied = bool(arguments) and arguments[0].startswith("-") and arguments[0] not in (*HELP, *COMPLETION, VERSION)
     return ["start", *arguments] if is_implied else list(arguments)
+
+
+def _show_version(is_wanted: bool) -> None:
+    if is_wanted:
+        print(f"amberio {version()}")
+        raise typer.Exit
+
+
+@app.callback()
+def _options(
+    _: Annotated[bool, typer.Option(VERSION, callback=_show_version, help="Show the version.")] = False,
+) -> None:
+    """The options that need no command."""
 
 
 @app.command(epilog=_epilog("quickstart", "quickstart", "quickstart /srv/try --nodes 3"))

@@ -46,7 +46,7 @@ class NodeProcess(Collector):
     def diagnostics(self) -> Diagnostics:
         """What goes into a support bundle."""
         versions = {
-            "amberio": _version(),
+            "amberio": version(),
             "python": platform.python_version(),
             "sqlite": apsw.sqlite_lib_version(),
             "system": f"{platform.system()} {platform.release()} {platform.machine()}",
@@ -70,7 +70,8 @@ def _only_hosts(text: str) -> str:
     return _URL.sub(r"\1\2", text)
 
 
-def _version() -> str:
+def version() -> str:
+    """The version of the installed package."""
     from importlib import metadata  # late: slow to import
 
     try:

@@ -9,8 +9,10 @@ import errno
 import json
 import os
 import secrets
+import shlex
 import socket
 import string
+import sysconfig
 from pathlib import Path
 from typing import Final
 
@@ -102,6 +104,11 @@ def greeting(place: Place) -> str:
         "",
         f"  {aws} s3 mb s3://photos",
         f"  {aws} s3 ls",
+        "",
+        "Set up a shell for the manual's examples with aws and amberio:",
+        "",
+        f"  export {keys} AWS_DEFAULT_REGION={place.settings.s3.region} AWS_ENDPOINT_URL={urls[0]}",
+        f'  export ENDPOINT={urls[0]} PATH="$PATH":{shlex.quote(sysconfig.get_path("scripts"))}',
     ]
     if credential.token:
         curl = f"curl -H 'Authorization: Bearer {credential.token}'"
