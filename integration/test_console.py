@@ -232,7 +232,7 @@ def test_defaults_lock_and_encrypt_objects_and_a_restored_version_stays_encrypte
     denial = {"Effect": "Deny", "Principal": "*", "Action": "s3:DeleteBucket", "Resource": "arn:aws:s3:::vault"}
     console.submit("Edit policy", Policy=json.dumps({"Statement": [denial]}))
     console.sees("1 statement")
-    console.submit("Set encryption", Default="SSE-KMS: a named key", Name="alias/default")
+    console.submit("Set encryption", Default="SSE-KMS: a named key", **{"Name of the key": "alias/default"})
     s3.put_object(Bucket="vault", Key="pay", Body=b"secret")
     console.submit("Set encryption", Default="None")
     assert "ServerSideEncryption" not in s3.put_object(Bucket="vault", Key="pay")
