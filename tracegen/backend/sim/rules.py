@@ -16,11 +16,13 @@ from tracegen.systems.amberio.drills.deliveries import STORE, WEBHOOK, Deliverie
 from tracegen.systems.amberio.drills.drill import DAY_S, Drill
 from tracegen.systems.amberio.drills.lifecycle import LifecycleDrill
 from tracegen.systems.amberio.drills.object_lock import ObjectLockDrill
+from tracegen.systems.amberio.drills.roles import RolesDrill
 
 DRILLS: Final[Mapping[str, type[Drill]]] = {
     "object_lock": ObjectLockDrill,
     "lifecycle": LifecycleDrill,
     "deliveries": DeliveriesDrill,
+    "roles": RolesDrill,
 }
 _TARGETS: Final = (Target(WEBHOOK, "webhook", ("*",)), Target(STORE, "s3", ("*",)))
 SETTINGS: Final = {

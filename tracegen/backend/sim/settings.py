@@ -36,11 +36,14 @@ from tracegen.backend.sim import rules
 from tracegen.backend.sim.small_limits import PIECE_BYTES, SMALL_SHARE
 from tracegen.errors import HarnessError
 from tracegen.scenario import ClusterShape
+from tracegen.systems.amberio.drills.roles import GUEST_KEY
 from tracegen.systems.amberio.node_config import KEY
 
 SLOTS: Final = 64
 SECRET: Final = "simulated-secret"
-KEYS: Final = Credentials([Credential(Identity(KEY["access_key_id"], KEY["access_key_id"]), KEY["secret"])])
+KEYS: Final = Credentials(
+    Credential(Identity(key["access_key_id"], key["access_key_id"]), key["secret"]) for key in (KEY, GUEST_KEY)
+)
 SCRUB_BYTES_PER_S: Final = 16 * 1024**2
 SCRUB_ROW_BYTES_PER_S: Final = 64 * 1024
 """Fast enough for several passes in a run, and slow enough that these cost little."""

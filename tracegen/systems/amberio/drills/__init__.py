@@ -1,1 +1,1 @@
-"""Drills: clients that test the rules of buckets beside a scenario's load, under its faults, and judge the answers."""
+"""Drills: clients that test one feature beside a scenario's load, under its faults, and judge the answers."""

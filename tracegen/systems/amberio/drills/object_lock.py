@@ -48,7 +48,8 @@ class ObjectLockDrill(Drill):
         if not (version := _version(await self.ask("PUT", f"{LOCKED}/{key}", key, lock))):
             return
         self._retained.append(target := f"{LOCKED}/{key}?versionId={version}")
-        weaker = ("", xml(Mode=mode, RetainUntilDate=_iso(until_ms - 1)), xml(Mode=other, RetainUntilDate=lock[_UNTIL]))
+        changes = ((mode, until_ms - 1), (other, until_ms), (other, until_ms + 1))
+        weaker = ("", *(xml(Mode=wanted, RetainUntilDate=_iso(at_ms)) for wanted, at_ms in changes))
         for _ in range(ATTACKS):
             await self.ask("PUT", f"{target}&retention", xml(Retention=self.chance.choice(weaker)), rights)
             found = await self._attack(key, version, rights)
@@ -66,6 +67,7 @@ class ObjectLockDrill(Drill):
         target = f"{LOCKED}/{key}?versionId={version}"
         holding = self.ask("PUT", f"{target}&legal-hold", xml(LegalHold=xml(Status="ON")))
         held, _ = await asyncio.gather(holding, self._attack(key, version, _BYPASS))
+        await self.ask("PUT", f"{target}&retention", xml(Retention=""), _BYPASS)  # must leave the hold alone
         for _ in range(ATTACKS if held.status == 200 else 0):
             if (await self._attack(key, version, _BYPASS)).status == 404:
                 self.wrong.append(f"{target} is gone in spite of its legal hold")

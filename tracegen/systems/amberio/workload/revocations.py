@@ -147,7 +147,7 @@ class Revocations:
         return await self._ask(node, keys, "/", urlencode({"Action": action, **parameters}).encode())
 
     async def _ask(self, node: str, keys: Keys, target: str, form: bytes | None) -> Answer | None:
-        headers = [("accept", "application/json"), *((_HEADERS[name], keys[name]) for name in _HEADERS if name in keys)]
+        headers = [("accept", "application/json"), *headers_of(keys).items()]
         method, deadline_s = "POST" if form else "GET", self._shared.workload.deadline_s
         with closing(self._shared.cluster.connection(node)) as connection:
             try:
@@ -161,6 +161,11 @@ class Revocations:
 
     def _any_node(self) -> str:
         return self._chance.choice(self._shared.cluster.nodes)
+
+
+def headers_of(keys: Keys) -> dict[str, str]:
+    """The headers that send these credentials as simple keys."""
+    return {header: keys[name] for name, header in _HEADERS.items() if name in keys}
 
 
 def _result(answer: Answer | None) -> Any:
