@@ -84,6 +84,7 @@ def test_a_kept_log_has_as_many_states_as_its_model_promises(path: Path) -> None
         "keyrotation",
         "retention",
         "outbox",
+        "catalog",
         "s3",
     ],
 )
