@@ -10,7 +10,7 @@ JOBS ?= 2
 CLIENT ?= *
 TIERS := $(BIN)/python -m ci.tiers --jobs $(JOBS) $(if $(REPORTS),--reports $(REPORTS))
 
-.PHONY: help setup demo test test-deep lint fuzz model mutants sim honest hunt weaken clients engines volumes guest bench bench-peers containers image docs reference lock clean
+.PHONY: help setup demo test test-deep lint fuzz model mutants sim honest hunt weaken clients engines pyiceberg-suite volumes guest bench bench-peers containers image docs reference lock clean
 
 help:  ## list these targets
 	@grep -E '^[a-z-]+:.*##' Makefile | sed -E 's/:.*## /\t/' | expand -t 12
@@ -48,6 +48,7 @@ model: .venv/.ready  ## check every bounded model and refute every broken twin (
 	$(BIN)/checker model --spec access
 	$(BIN)/checker model --spec volume
 	$(BIN)/checker model --spec keyrotation
+	$(BIN)/checker model --spec catalog
 	$(BIN)/checker model --spec s3
 	$(BIN)/checker model --spec retention
 	$(BIN)/checker model --spec outbox
@@ -105,6 +106,9 @@ docs: .venv/.ready  ## build the manual as a website, in build/docs
 
 reference: .venv/.ready  ## write the reference pages, and the schema of traces, from the tables in the code
 	$(BIN)/python -m ci.reference
+
+pyiceberg-suite: .venv/.ready  ## pyiceberg's own catalog tests, against a node
+	$(BIN)/python -m integration.pyiceberg_suite
 
 lock:  ## pin the newest dependencies, with hashes
 	$(BIN)/pip install --quiet pip-tools

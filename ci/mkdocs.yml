@@ -50,6 +50,8 @@ nav:
       - Replicate a bucket: replication.md
       - Log requests: access-logs.md
       - Serve Iceberg tables: iceberg.md
+      - Control access to tables: iceberg-access.md
+      - Share tables: delta-sharing.md
       - Serve block volumes: volumes.md
       - Test any S3 store: certificate.md
       - Test any block device: block-devices.md

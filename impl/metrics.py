@@ -315,6 +315,23 @@ ARCHIVE_CIRCUIT_OPENED: Final = Counter(
     "amberio_archive_circuit_opened", "How often the circuit breaker opened: the archive had stopped answering."
 )
 
+ICEBERG_CHANGES: Final = Counter(
+    "amberio_iceberg_changes",
+    "Attempts to change the catalog: committed, refused, retried, replayed or aborted.",
+    ("outcome",),
+)
+ICEBERG_DECISIONS: Final = Counter("amberio_iceberg_decisions", "Checks of rights in the catalog.", ("decision",))
+ICEBERG_MAINTENANCE: Final = Counter(
+    "amberio_iceberg_maintenance", "What the maintenance of tables has done, and scheduled runs that failed.", ("what",)
+)
+ICEBERG_REPORTS: Final = Counter("amberio_iceberg_reports", "Scans and commits that engines have reported.", ("type",))
+ICEBERG_TABLE_SIZE: Final = Gauge(
+    "amberio_iceberg_table_size",
+    "Snapshots, files, rows and bytes of the last 200 tables that this node committed to, as of that commit.",
+    ("table", "unit"),
+)
+SHARED_BYTES: Final = Counter("amberio_shared_bytes", "Bytes of files that recipients of Delta Sharing have requested.")
+
 MASTER_KEYS_MISSING: Final = Gauge(
     "amberio_master_keys_missing", "Master keys that the cluster uses and this node lacked at its start or last reload."
 )

@@ -303,9 +303,11 @@ def some(names: Iterable[str]) -> str:
 
 
 @cache
-def installed() -> Path:
-    """The directory of the clients' environments; missing ones are created."""
-    done = subprocess.run([ROOT / "ci/clients/install"], stdout=subprocess.PIPE, text=True, timeout=JOB_S, check=True)
+def installed(*names: str) -> Path:
+    """The directory of the clients' environments; missing ones are created, or only those named."""
+    done = subprocess.run(
+        [ROOT / "ci/clients/install", *names], stdout=subprocess.PIPE, text=True, timeout=JOB_S, check=True
+    )
     return Path(done.stdout.strip())
 
 

@@ -84,6 +84,27 @@ def test_the_consoles_hmac_is_that_of_python_at_all_lengths_around_a_block(conso
     assert console.page.evaluate(script, texts) == [hmac.digest(*[text.encode()] * 2, "sha256").hex() for text in texts]
 
 
+def test_a_table_is_browsed_and_a_recipient_gets_its_profile(console: Console, nodes: Administered) -> None:
+    nodes.json("namespaces", "create", "lakehouse.sales.eu")
+    table = b'{"name": "orders", "schema": {"type": "struct", "fields": [{"id": 1, "name": "price", "type": "long"}]}}'
+    assert nodes.request("POST /iceberg/v1/lakehouse/namespaces/sales%1Feu/tables", table).status == 200
+    console.sign_in("shares")
+    console.submit("Create share", Name="partners")
+    console.sees("partners")
+    nodes.json("shares", "add", "partners", "eu.orders", "lakehouse.sales.eu.orders")
+    console.submit("Create recipient", Name="acme")
+    console.sees("bearerToken")
+    console.press("Close")
+    console.sees("lakehouse.sales.eu.orders")
+    console.inspect("shares")
+    for link in ("Tables", "lakehouse", "sales", "eu"):
+        console.go(link)
+    console.press("orders")
+    console.sees("price")
+    console.sees("0 data files")
+    console.inspect("tables")
+
+
 def test_files_are_uploaded_previewed_shared_deleted_and_restored(
     console: Console, nodes: Administered, tmp_path: Path
 ) -> None:

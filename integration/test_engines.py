@@ -44,14 +44,14 @@ EACH = 8
 only_large = pytest.mark.skipif(SIZES != FULL, reason="the ordinary run has no time for more: make engines")
 
 
-def engine(job: str, **arguments: Any) -> Any:
+def engine(job: str, environment: str = "engines", /, **arguments: Any) -> Any:
     """Run a job of integration/client_jobs, given as `<engine>.<function>`, in a process that has the engines.
 
     Arguments and result are JSON. The process has its own empty working directory, so processes share data only through
     the bucket.
     """
     name, function = job.split(".")
-    python = installed() / "engines/bin/python"
+    python = installed(environment) / environment / "bin/python"
     script = ROOT / "integration/client_jobs" / f"{name}_jobs.py"
     with tempfile.TemporaryDirectory() as home:
         output = run(python, script, function, json.dumps(arguments), env={"HOME": home}, cwd=Path(home))

@@ -51,11 +51,12 @@ def value(nodes: ClosedNodes, table: str) -> str | None:
 
 def test_a_table_is_for_those_who_may_use_the_objects_below_its_name(nodes: ClosedNodes) -> None:
     assert create(nodes, "mine").status == 200
+    mine = {"namespace": ["db"], "name": "mine"}
     requests = [
         ("GET", "namespaces/db/tables/mine", None),
         ("POST", "namespaces/db/tables/mine", setting("stolen")),
         ("DELETE", "namespaces/db/tables/mine", None),
-        ("POST", "tables/rename", {}),
+        ("POST", "tables/rename", dict.fromkeys(("source", "destination"), mine)),
     ]
     for who in ("bob", "nobody"):
         assert [ask(nodes, *each, who=who).status for each in requests] == [403] * 4
@@ -77,7 +78,7 @@ def test_bad_input_gets_the_error_of_the_specification(nodes: ClosedNodes) -> No
         ("namespaces/db/tables", {"name": "t"}),
         ("namespaces/db/tables", {"name": "t", "schema": SCHEMA, "location": "s3://other/t"}),
         ("namespaces/db/tables", {"name": "", "schema": SCHEMA}),
-        ("namespaces/db/properties", {"updates": {"a": "b"}, "removals": ["a"]}),
+        ("namespaces/db/properties", {"updates": {"a": "b"}, "removals": "a"}),
         ("namespaces/db/register", {"name": "t", "metadata-location": "/etc/passwd"}),
         ("tables/rename", {"source": {}, "destination": None}),
         ("transactions/commit", {"table-changes": []}),

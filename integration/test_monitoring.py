@@ -87,6 +87,7 @@ def test_every_query_of_a_dashboard_and_every_metric_of_an_alert_has_data(tmp_pa
             nodes.upload_in_parts("source")
             nodes.authenticate()
             nodes.use_a_volume()
+            nodes.use_tables()
             soak.count(Soaked(1, "soak-quiet", "accepted", "", 4.0))
             time.sleep(1)
             empty = {query for query in empty if not has_data(url, query)}

@@ -97,6 +97,14 @@ class WatchedNodes(GrpcNodes):
         self.ask("n1", "PUT", path, b'{"size_bytes": 512}', root)
         assert self.ask("n1", "POST", f"{path}/delta", b'{"pieces": [{"start": 0, "end": 512}]}', root).status == 200
 
+    def use_tables(self) -> None:
+        """After `work`: a commit to a table, and a request that Delta Sharing refuses."""
+        table = b'{"name": "t", "schema": {"type": "struct", "fields": []}}'
+        commit = b'{"updates": [{"action": "set-properties", "updates": {"a": "b"}}]}'
+        for url, body in (("", b'{"namespace": ["n"]}'), ("/n/tables", table), ("/n/tables/t", commit)):
+            self.ask("n1", "POST", f"/iceberg/v1/bucket/namespaces{url}", body, credentials("AKIAALICE"))
+        assert self.ask("n1", "GET", "/delta-sharing/v1/shares").status == 401
+
     def assert_moved(self, *families: Family, by: Callable[[], object] = lambda: None) -> None:
         """Repeat `by` until each family has had a value other than 0 on a running node."""
         still, end_s = {family.name for family in families}, time.monotonic() + PATIENCE_S

@@ -147,6 +147,19 @@ _BLOCK: Final = (
     Panel("Read cache", "ops", _by("result", rate, m.VOLUME_CACHE_READS)),
     Panel("Garbage", "Bps", _rates(collected=m.VOLUME_COLLECTED_BYTES)),
 )
+_CATALOG: Final = 'operation=~"iceberg_.*"'
+_SHARING: Final = 'operation=~"sharing_.*"'
+_SNAPSHOTS: Final = series(m.ICEBERG_TABLE_SIZE.name, 'unit="snapshots"')
+_TABLES: Final = (
+    Panel("Catalog requests", "reqps", _by("operation", rate, m.HTTP_REQUEST_SECONDS, _CATALOG)),
+    Panel("Catalog latency, p99", "s", _by("operation", _P99, m.HTTP_REQUEST_SECONDS, _CATALOG)),
+    Panel("Changes", "ops", _by("outcome", rate, m.ICEBERG_CHANGES)),
+    Panel("Access decisions", "ops", _by("decision", rate, m.ICEBERG_DECISIONS)),
+    Panel("Tables with the most snapshots", "none", {"{{table}}": f"topk(10, max by (table) ({_SNAPSHOTS}))"}),
+    Panel("Maintenance", "ops", _by("what", rate, m.ICEBERG_MAINTENANCE)),
+    Panel("Sharing requests", "reqps", _by("operation,status", rate, m.HTTP_REQUEST_SECONDS, _SHARING)),
+    Panel("Shared files", "Bps", _rates(requested=m.SHARED_BYTES)),
+)
 _RUNS: Final = "tracegen_runs_total"
 _RUN_TIMES: Final = f"sum by (le) (rate({series('tracegen_run_seconds_bucket')}[30m]))"
 _SCENARIOS: Final = series("tracegen_scenario_runs_total")
@@ -168,5 +181,6 @@ DASHBOARDS: Final = {
     "disks": Dashboard("disks", m.CHECK_FAILING.name, _DISKS),
     "archive": Dashboard("archive", m.ARCHIVE_UP.name, _ARCHIVE),
     "block": Dashboard("block volumes", m.VOLUMES_ATTACHED.name, _BLOCK),
+    "tables": Dashboard("tables and sharing", m.CHECK_FAILING.name, _TABLES),
     "harness": Dashboard("harness", _RUNS, _HARNESS),
 }

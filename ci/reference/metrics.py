@@ -13,6 +13,7 @@ SECTIONS: Final = {
     metrics.HEALING_BEHIND: "Healing",
     metrics.LIFECYCLE_STEPS: "The rules of buckets",
     metrics.ARCHIVE_UP: "The archive",
+    metrics.ICEBERG_CHANGES: "Tables and sharing",
     metrics.MASTER_KEYS_MISSING: "Encryption",
 }
 """Each title, by the first family below it."""

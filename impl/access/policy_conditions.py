@@ -64,7 +64,7 @@ _KNOWN: Final = KEYS.union(_OF_CALLER_AND_RESOURCE.split(), _NEVER_SET.split())
 def is_known(key: str) -> bool:
     """Whether a policy may name this key. Other services, and the issuers of web identities, define their own."""
     name, slash, _ = key.partition("/")
-    return name + slash in _KNOWN if key.startswith(("aws:", "s3:", "iam:", "sts:")) else ":" in key
+    return name + slash in _KNOWN if key.startswith(("aws:", "s3:", "iam:", "sts:", "iceberg:")) else ":" in key
 
 
 class RequestProperties(msgspec.Struct, frozen=True):

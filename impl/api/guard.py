@@ -113,12 +113,12 @@ class Guard:
                 head = request.method, request.path, request.query, request.headers
                 check_again_at_end(request, partial(self.verifier.verify, *head, now_s), self._node)
             if verified.identity.root:
-                _check_body(request, verified.payload)
+                check_body(request, verified.payload)
                 return await handle(request)
             right = needs(request)
             if right is not None and not right.bucket:
                 self._admit_to_cluster(request, verified, right)
-                _check_body(request, verified.payload)
+                check_body(request, verified.payload)
                 return await handle(request)
             authorizer = await self._authorizer(request, verified, right) if right is not None else None
             if right is None:
@@ -131,8 +131,8 @@ class Guard:
                 if not (verdict := authorizer.decide(action, right.key, right.version_id)):
                     refusal = self._refusal(verified, f"{action} in the bucket {right.bucket} is not allowed")
                     raise authorizer.refusal(verdict, str(refusal))
-            _check_body(request, verified.payload)
-            request.bucket, request.may = authorizer.bucket, authorizer.may
+            check_body(request, verified.payload)
+            request.bucket = authorizer.bucket
             return await (handle(request) if name == "put" else _hiding_absence(handle, request, authorizer))
 
         return checked
@@ -151,7 +151,7 @@ class Guard:
         """
 
         async def for_expected_owner(request: Request) -> Answer:
-            for expected in _owners_expected(request):
+            for expected in owners_expected(request):
                 if request.bucket is None and (right := needs(request)) is not None:
                     request.bucket = await self._bucket(right.bucket)
                 check_owner(OWNER_EXPECTED.decode(), expected, "" if request.bucket is None else request.bucket.owner)
@@ -218,7 +218,7 @@ class Guard:
             request.source_ip,
             request.is_tls,
             self._clock.now_ms() // 1000,
-            _seen_by_policies(request),
+            seen_by_policies(request),
             {} if right.prefix is None else {"prefix": right.prefix},
             verified.kind.value or None,
         )
@@ -234,7 +234,7 @@ class Guard:
         return AccessDenied(f"{reason}; the request has no credentials: sign it with SigV4, or send a bearer token")
 
 
-def _owners_expected(request: Request) -> Iterator[str]:
+def owners_expected(request: Request) -> Iterator[str]:
     """The owners that the client expects: in the header, and in the query, where presigned URLs have it."""
     if (expected := request.header(OWNER_EXPECTED)) is not None:
         yield expected
@@ -244,7 +244,7 @@ def _owners_expected(request: Request) -> Iterator[str]:
             yield unquote_plus(value)
 
 
-def _seen_by_policies(request: Request) -> dict[str, str]:
+def seen_by_policies(request: Request) -> dict[str, str]:
     """The headers that policy conditions may match.
 
     On a write, an If-None-Match other than `*` may replace an object. S3 refuses such a header, so policies take the
@@ -268,7 +268,7 @@ async def _hiding_absence(handle: Handler, request: Request, authorizer: Authori
     return answer
 
 
-def _check_body(request: Request, payload: Payload) -> None:
+def check_body(request: Request, payload: Payload) -> None:
     """Require the signed body. Raises DigestMismatch; for a stream, only when it has been read to its end."""
     if payload.kind.chunked:
         raise InvalidRequest(

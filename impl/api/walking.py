@@ -10,13 +10,12 @@ PAGE: Final = 1000
 
 
 async def walk(
-    node: Node, start: str, limit: int | None = None, with_older: bool = False
+    node: Node, start: str, limit: int | None = None, with_older: bool = False, after: str | None = None
 ) -> AsyncIterator[tuple[str, Head]]:
     """All live paths with this prefix, with their heads as lists have them, `limit` at a time. Raises NoQuorum.
 
     `with_older`: all paths that have a version, with all their versions.
     """
-    after: str | None = None
     while True:
         page = await node.list(start, limit or PAGE, after, False, with_older)
         for item in page.items:

@@ -108,10 +108,12 @@ class Session:
 
 
 def _refusal(body: bytes) -> str | None:
-    """The code and the message in an error of the admin API or of IAM."""
+    """The code and the message in an error of the admin API, of IAM or of the catalog."""
     with suppress(msgspec.DecodeError):
         refusal = msgspec.json.decode(body, type=ErrorBody).error
         return f"{refusal.code}: {refusal.message}"
     with suppress(msgspec.DecodeError, LookupError, TypeError):
         return "{Code}: {Message}".format(**msgspec.json.decode(body)["Error"])
+    with suppress(msgspec.DecodeError, LookupError, TypeError):
+        return "{type}: {message}".format(**msgspec.json.decode(body)["error"])
     return None

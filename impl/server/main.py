@@ -43,7 +43,7 @@ from impl.api.http.proxies import TrustedProxies
 from impl.api.http.routes import HotRoutes, Route, none_hot
 from impl.api.http.tornado_seam import TornadoSeam
 from impl.api.iam.api import IamApi
-from impl.api.iceberg.api import IcebergApi
+from impl.api.iceberg.catalog.files import Objects
 from impl.api.internal import InternalApi
 from impl.api.membership import MembershipApi
 from impl.api.metrics import HttpMetrics, ProcessMetrics, metrics_route
@@ -79,6 +79,7 @@ from impl.server.administration import Administration
 from impl.server.block import BlockServer
 from impl.server.courier import RealCourier
 from impl.server.extras import Extras
+from impl.server.lakehouse import Lakehouse
 from impl.server.process import NodeProcess
 from impl.server.receiving import receive
 from impl.server.reloading import Reloads
@@ -219,6 +220,8 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
         )
         node.run(s3.jobs(RealCourier()))
         node.run(UploadMetrics(node, s3.upload_meter, RealClock()))
+        lakehouse = Lakehouse(Objects(writers, encryption, s3.bucket_guard, RealRandom()), verifier, settings)
+        node.run(lakehouse)
         quotas = s3.buckets.quotas
         guard = Guard(
             node.node, verifier, RealClock(), settings.native, settings.monitoring, s3.bucket_guard, quotas=quotas
@@ -231,8 +234,9 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
             ConfigurationAdmin(node.node, cluster_keys, RealRandom()),
             EncryptionAdmin(rotation),
             LifecycleAdmin(s3.buckets),
+            lakehouse.admin,
         )
-        apis = ClientApis(api, s3 if settings.s3.enabled else None, guard, admin_routes)
+        apis = ClientApis(api, s3 if settings.s3.enabled else None, guard, admin_routes, lakehouse.routes)
         await block.listen()
         listener, *for_nodes = await _listen(
             start, node, apis, reloads, direct, extras=extras, process=process, admin=admin
@@ -343,12 +347,13 @@ async def _unless(stopped: asyncio.Event, starting: Coroutine[Any, Any, Running]
 
 @dataclass(frozen=True)
 class ClientApis:
-    """The APIs for clients. `guard` authorises the requests of all but S3, which is None if it is disabled."""
+    """The APIs for clients. `guard` authorises all but the lakehouse and S3, which is None if it is disabled."""
 
     native: NativeApi
     s3: S3Api | None
     guard: Guard
     admin: Sequence[Route] = ()
+    lakehouse: Sequence[Route] = ()
 
 
 def all_routes(
@@ -359,16 +364,18 @@ def all_routes(
 
     `integration/test_strangers.py` requests each of them without the right to.
     """
-    ownership, iceberg = (
-        OwnershipApi(node.node, apis.guard.verifier, RealClock()),
-        IcebergApi(node.node, apis.native.encryption, apis.native.writers),
-    )
-    for_clients = (*apis.native.routes(), *ownership.routes(), *iceberg.routes(), metrics_route(collectors))
+    ownership = OwnershipApi(node.node, apis.guard.verifier, RealClock())
+    for_clients = (*apis.native.routes(), *ownership.routes(), metrics_route(collectors))
     for_clients += tuple(apis.admin)
     for_clients += _health(node).routes()
     if node.tiering is not None:
         for_clients += ArchiveApi(node.node, node.tiering).routes()
-    return (*apis.guard.guarded(for_clients), *for_nodes, *(apis.s3.routes() if apis.s3 is not None else ()))
+    return (
+        *apis.guard.guarded(for_clients),
+        *apis.lakehouse,
+        *for_nodes,
+        *(apis.s3.routes() if apis.s3 is not None else ()),
+    )
 
 
 def _health(node: Running) -> HealthApi:

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from enum import Enum
 from typing import Final
-from urllib.parse import unquote
+from urllib.parse import quote, unquote
 
 import msgspec
 
@@ -32,6 +32,7 @@ from impl.access.iam.directory import Directory
 from impl.doors import RealClock
 
 SKEW_S: Final = 15 * 60
+REST_SERVICES: Final = ("execute-api", "glue", "s3tables")
 SIMPLE_KEY: Final = b"x-access-key"
 SIMPLE_SECRET: Final = b"x-secret-key"
 BEARER: Final = b"bearer "
@@ -139,6 +140,19 @@ class Verifier:
         _check_headers(claim, headers)
         credential = await self._credential(claim.access_key_id, _token(pairs, headers))
         self._check_signature(credential, claim, _texts(claim, method, "/", pairs, headers))
+        return credential.identity
+
+    async def verify_rest(
+        self, method: str, path: str, query: str, headers: Mapping[bytes, bytes], body: bytes, now_s: float
+    ) -> Identity:
+        """Like `verify_query`, for the Authorization header of a catalog's client, which encodes the path twice."""
+        claim, pairs = header_claim(headers, hashlib.sha256(body).hexdigest()), canonical_pairs(query)
+        if claim.scope.service not in REST_SERVICES:
+            raise SignatureDoesNotMatch(f"Credential should be scoped to correct service: one of {REST_SERVICES}")
+        _check_time(claim, now_s)
+        _check_headers(claim, headers)
+        credential = await self._credential(claim.access_key_id, _token(pairs, headers))
+        self._check_signature(credential, claim, _texts(claim, method, quote(path), pairs, headers))
         return credential.identity
 
     async def check_secret(self, access_key_id: str, secret: str, token: str = "") -> Identity:

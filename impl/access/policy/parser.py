@@ -1,4 +1,4 @@
-"""Parses the three kinds of policy: of a bucket, of an identity, and the trust policy of a role.
+"""Parses all kinds of policy: of a bucket or a table, of an identity, and the trust policy of a role.
 
 A policy that we could not enforce to the letter is refused when it is put, because ignoring a condition may grant what
 it was meant to deny.
@@ -110,6 +110,21 @@ def parse_trust(document: str, label: str) -> Policy:
         if not all(action.lower().startswith("sts:") for action in _actions(parsed)[0]):
             raise MalformedPolicy("AssumeRole policy may only specify STS AssumeRole actions.")
         return _principals(parsed, _TRUSTED)
+
+    return _policy(document.encode(), label, checked)
+
+
+def parse_attached(document: str, label: str, arn_start: str, actions: Sequence[str]) -> Policy:
+    """Like `parse`, but not cached, for a resource of another service, which has these ARNs and actions."""
+
+    def checked(parsed: _Statement) -> Principals:
+        for action in _actions(parsed)[0]:
+            if not any(matches(action.lower(), known.lower()) for known in actions):
+                raise MalformedPolicy(f"Policy has invalid action: {action}")
+        for resource in _resources(parsed)[0]:
+            if len(resource) > PATTERN_CHARS_MAX or not (resource == "*" or resource.startswith(arn_start)):
+                raise MalformedPolicy(f'Policy has invalid resource: {resource[:200]}; use "*" or {arn_start}...')
+        return _principals(parsed, _CALLERS)
 
     return _policy(document.encode(), label, checked)
 

@@ -17,6 +17,7 @@ from impl.api.admin.limits import LimitsAdmin
 from impl.api.admin.nodes import NodesAdmin
 from impl.api.admin.openapi import document
 from impl.api.admin.relay import Relay
+from impl.api.admin.sharing import SharingAdmin
 from impl.api.admin.traces import TracesAdmin
 from impl.api.admin.volumes import VolumesAdmin
 from impl.api.guard import ADMIN
@@ -46,6 +47,7 @@ SECTIONS: Final[tuple[type, ...]] = (
     DescriptionAdmin,
     EncryptionAdmin,
     LifecycleAdmin,
+    SharingAdmin,
 )
 """The classes that declare operations. `impl/server/administration.py` makes one object of each."""
 
@@ -64,6 +66,8 @@ def admin_routes(sections: Sequence[object], relay: Relay) -> tuple[Route, ...]:
                 run = partial(relay.call, run)
             operation = Operation(_metric(each), partial(each.handle, run), each.right)
             operations.setdefault(each.pattern, {})[each.method] = operation
+            if isinstance(section, SharingAdmin):  # ObjectIO's URLs have no version
+                operations.setdefault(each.pattern.replace("/v1", "", 1), {})[each.method] = operation
     return tuple(Route(pattern, by_method) for pattern, by_method in operations.items())
 
 

@@ -18,11 +18,14 @@ from impl.doors import Clock
 TEXT_CHARACTERS_MAX: Final = 1200
 _ONLY_READS: Final = re.compile(
     r"(iam|admin)_(get|list|simulate|explain)_.*|sts_(get_caller_identity|get_access_key_info|decode_.*)"
+    r"|iceberg_(sign_request|plan_table_scan|cancel_planning|report_metrics|simulate_policy)"
+    r"|sharing_(list_.*|get_share|version|metadata)"
     r"|s3_select_object_content|internal_(admin|heads)"
 )
 """Operations that are posted, but change nothing; or that the node which relays them has recorded."""
 _ON_OBJECTS: Final = re.compile(
-    r"put|delete|iceberg_.*|internal_part_put|archive_(put|restore)"
+    r"iceberg_(update_table|replace_view|commit_transaction)|sharing_file"
+    r"|put|delete|internal_part_put|archive_(put|restore)"
     r"|s3_((put|post|copy|delete|restore)_objects?(_tagging)?|\w+_multipart_upload|upload_part(_copy)?)"
 )
 _CLAIMED_KEY: Final = re.compile(r"(?:Credential=|AWSAccessKeyId=|^AWS )([\w.+@-]{1,128})")

@@ -86,7 +86,7 @@ class Endpoint:
             raise InvalidArgument(f"{self.name}: {str(error)[:200]}; see {PREFIX}/openapi.json") from None
 
     def _in_path(self, request: Request) -> dict[str, str]:
-        segments = zip(self.path.split("/"), request.path.removeprefix(PREFIX).split("/"), strict=True)
+        segments = zip(reversed(self.path.split("/")), reversed(request.path.split("/")), strict=False)
         return {name[1:-1]: unquote(value) for name, value in segments if name.startswith("{")}
 
 

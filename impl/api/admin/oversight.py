@@ -14,8 +14,9 @@ from impl.api.http.exchange import Answer, Operation, Request, answer_to
 from impl.api.http.routes import Route
 
 _READS: Final = ("GET", "HEAD", "OPTIONS")
-_WRITE_BY_GET: Final = ("iam_", "sts_")
-"""AWS's query protocol takes any action by any method."""
+_REFUSED: Final = (401, 403)
+_WRITE_BY_GET: Final = ("iam_", "sts_", "sharing_")
+"""AWS's query protocol takes any action by any method; and a query of a shared table hands out access."""
 
 
 class Oversight:
@@ -49,8 +50,8 @@ class Oversight:
             if limiter.limits and not is_admin and answer.status != 503:
                 limiter.charge(subjects_of(request.identity), _body_bytes(request, answer))
             name = request.operation or inner.name
-            if writes or answer.status == 403 or name.startswith(_WRITE_BY_GET):
-                kind = "denial" if answer.status == 403 else "change" if request.bypasses else kind_of_write(name)
+            if writes or answer.status in _REFUSED or name.startswith(_WRITE_BY_GET):
+                kind = "denial" if answer.status in _REFUSED else "change" if request.bypasses else kind_of_write(name)
                 if kind is not None and kind in self._audited:
                     await self._audit.record(kind, name, request, answer)
             if needs_sandbox and not (route.owns_host and route.owns(request.headers.get(b"host"))):

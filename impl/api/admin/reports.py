@@ -10,7 +10,7 @@ from impl import metrics
 from impl.model import DiskStatus
 
 Health = Literal["healthy", "degraded", "unavailable"]
-_OF_CLIENTS: Final = ("s3_", "grpc_", "iceberg_", "get", "head", "put", "delete", "list")
+_OF_CLIENTS: Final = ("s3_", "grpc_", "iceberg_", "sharing_", "get", "head", "put", "delete", "list")
 
 
 class DiskReport(msgspec.Struct, frozen=True):

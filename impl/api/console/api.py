@@ -19,6 +19,8 @@ PAGES: Final = {
     "cluster": "Cluster",
     "buckets": "Buckets",
     "objects": "Objects",
+    "tables": "Tables",
+    "shares": "Shares",
     "users": "Users",
     "roles": "Roles",
     "policies": "Policies",

@@ -43,8 +43,7 @@ class Request:
     The values of a repeated header are joined by "," (RFC 9110 section 5.3), as SigV4 signs them and S3 stores
     metadata. `body` is bytes if it is small and its length was announced (then it is complete), otherwise a stream.
     `source_ip` is the peer's address, or "" if it has none. `account` is the authenticated account on the native API,
-    and `bucket` the bucket that a native write goes to, if there is one. `may` decides on further permissions, for an
-    action and a key in that bucket; None if everything is allowed. `refusal` is set when the connection layer
+    and `bucket` the bucket that a native write goes to, if there is one. `refusal` is set when the connection layer
     itself must refuse the request; the connection is closed after the answer.
 
     For the metrics, an API may set `operation` to a more precise name than its route has, and `error_code` to the code
@@ -64,7 +63,6 @@ class Request:
         "identity",
         "is_tls",
         "keep_alive",
-        "may",
         "method",
         "operation",
         "path",
@@ -92,7 +90,6 @@ class Request:
         self.account = ""
         self.identity = ANONYMOUS
         self.bucket: Bucket | None = None
-        self.may: Callable[[str, str], bool] | None = None
         self.is_tls = False
         self.span: Span | None = None
         self.written: Written | None = None

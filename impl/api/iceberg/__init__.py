@@ -1,10 +1,7 @@
-"""The Iceberg REST catalog (row O5): tables whose files are in a bucket, and whose commits are conditional writes.
+"""The Iceberg REST catalog (docs/iceberg.md). From the bottom up:
 
-api.py                   the operations, one row each: URL, permission, handler
-namespace_operations.py  what clients do with namespaces
-table_operations.py      what they do with tables, but for commits
-commits.py               changes of tables, alone or several at once
-namespaces.py            a namespace is one register that locates its tables, so a commit is one conditional write
-files.py                 the metadata files in the bucket
-tables.py                applies commits to table metadata, with pyiceberg
+catalog/      what exists and who may use it: registers, transactions, policies, files. Needs no extra package.
+formats/      Iceberg's files: metadata, manifests and data, with pyiceberg, fastavro and pyarrow
+operations/   the handlers, each declared with its URL
+api.py        finds the handler of a request; `authentication.py` finds its sender
 """

@@ -1,101 +1,87 @@
-"""The Iceberg REST catalog at /_/iceberg. Each warehouse is a bucket, whose name is the prefix in the URLs.
+"""The Iceberg REST catalog: finds the operation and the warehouse of a request. A URL's prefix is a bucket's name."""
 
-The bucket's owner and policy control access: a table is the objects below its name (`impl/api/guard.py`). Metadata is
-written to the bucket before the commit that refers to it, so clients that read a table without this catalog find it
-complete. A failed commit leaves behind a metadata file that nothing refers to.
-"""
+from inspect import isfunction
+from typing import Final
+from urllib.parse import unquote
 
-import re
-from typing import Final, NamedTuple
-
+from impl.access.auth import Verifier
+from impl.access.authorizer import check_owner
 from impl.api import arguments
-from impl.api.encryption.service import Encryption
-from impl.api.http.exchange import Answer, Handler, Operation, Request, RightOf, json_answer
-from impl.api.http.routes import Route
-from impl.api.iceberg.commits import Commits
-from impl.api.iceberg.errors import CatalogError, CommitFailed, error_answer
-from impl.api.iceberg.files import Files
-from impl.api.iceberg.namespace_operations import NamespaceOperations
-from impl.api.iceberg.namespaces import Namespaces
-from impl.api.iceberg.requests import ICEBERG, on_names, on_warehouse
-from impl.api.iceberg.table_operations import TableOperations
-from impl.api.node_face import ObjectNode
-from impl.api.writers import Writers
-from impl.errors import AmberioError, Conflict
+from impl.api.guard import owners_expected
+from impl.api.http.exchange import Answer, Request, json_answer, read_body
+from impl.api.iceberg.authentication import Authentication
+from impl.api.iceberg.catalog.files import SCHEME
+from impl.api.iceberg.catalog.store import KEY_LIFETIME_MS
+from impl.api.iceberg.catalog.warehouse import Catalog
+from impl.api.iceberg.errors import error_answer
+from impl.api.iceberg.operations import commits, governance, loading, maintenance, members, namespaces
+from impl.api.iceberg.operations.call import Call, Row, matched
+from impl.api.write_wishes import OWNER_EXPECTED
+from impl.errors import AmberioError, NoSuchRoute
 
-CONFIG: Final = "/v1/config"
-NAMESPACES: Final = "/v1/{prefix}/namespaces"
-NAMESPACE: Final = NAMESPACES + "/{namespace}"
-TABLES: Final = NAMESPACE + "/tables"
-TABLE: Final = TABLES + "/{table}"
+DEFAULT_WAREHOUSE: Final = "warehouse"
+BODY_BYTES_MAX: Final = 4 * 1024 * 1024
 
 
-class Row(NamedTuple):
-    """One operation: method and URL as specified, the specification's name in snake case, permission and handler."""
+def _rows_of(*modules: object) -> tuple[Row, ...]:
+    handlers = (each for module in modules for each in vars(module).values() if isfunction(each))
+    return tuple(row for handle in handlers for row in vars(handle).get("rows", ()))
 
-    method: str
-    url: str
-    name: str
-    right: RightOf
-    handle: Handler
+
+SPECIFIED: Final = _rows_of(namespaces, members, loading, commits)
+"""The operations of Iceberg's REST specification."""
+ROWS: Final = SPECIFIED + _rows_of(governance, maintenance)
 
 
 class IcebergApi:
-    """The catalog operations of one node."""
+    """The catalog's requests on one node."""
 
-    def __init__(self, node: ObjectNode, encryption: Encryption, writers: Writers) -> None:
-        namespaces, files = Namespaces(node), Files(node, encryption, writers)
-        of_namespaces, commits = NamespaceOperations(namespaces), Commits(namespaces, files)
-        of_tables = TableOperations(namespaces, files)
-        reads, writes, deletes = on_names("s3:GetObject"), on_names("s3:PutObject"), on_names("s3:DeleteObject")
-        reads_and_writes = on_names("s3:GetObject", "s3:PutObject")
-        self.rows: Final = (
-            Row("GET", CONFIG, "get_config", on_warehouse, self.config),
-            Row("GET", NAMESPACES, "list_namespaces", on_names("s3:ListBucket"), of_namespaces.list),
-            Row("POST", NAMESPACES, "create_namespace", writes, of_namespaces.create),
-            Row("GET", NAMESPACE, "load_namespace_metadata", reads, of_namespaces.load),
-            Row("HEAD", NAMESPACE, "namespace_exists", reads, of_namespaces.load),
-            Row("DELETE", NAMESPACE, "drop_namespace", deletes, of_namespaces.drop),
-            Row("POST", NAMESPACE + "/properties", "update_properties", writes, of_namespaces.set_properties),
-            Row("GET", TABLES, "list_tables", reads, of_tables.list),
-            Row("POST", TABLES, "create_table", writes, of_tables.create),
-            Row("POST", NAMESPACE + "/register", "register_table", reads_and_writes, of_tables.register),
-            Row("GET", TABLE, "load_table", reads, of_tables.load),
-            Row("HEAD", TABLE, "table_exists", reads, of_tables.load),
-            Row("POST", TABLE, "update_table", writes, commits.update_table),
-            Row("DELETE", TABLE, "drop_table", deletes, of_tables.drop),
-            Row("POST", TABLE + "/metrics", "report_metrics", reads, of_tables.take_metrics),
-            Row("POST", "/v1/{prefix}/tables/rename", "rename_table", writes, of_tables.rename),
-            Row("POST", "/v1/{prefix}/transactions/commit", "commit_transaction", writes, commits.commit_transaction),
-        )
+    def __init__(self, catalog: Catalog, verifier: Verifier) -> None:
+        self._catalog = catalog
+        self._verifier = verifier
+        self._authentication = Authentication(catalog, verifier)
 
-    def routes(self) -> tuple[Route, ...]:
-        """The routes of these operations."""
-        found: dict[str, dict[str, Operation]] = {}
-        for row in self.rows:
-            pattern = f"{ICEBERG}{re.sub('{[a-z]+}', '[^/]+', row.url)}"
-            operation = Operation(f"iceberg_{row.name}", _with_error_answers(row.handle), row.right)
-            found.setdefault(pattern, {})[row.method] = operation
-        return tuple(Route(pattern, operations) for pattern, operations in found.items())
-
-    async def config(self, request: Request) -> Answer:
-        """The client's configuration: the requested warehouse becomes the prefix of all further URLs."""
-        warehouse = arguments.query_arguments(request.query).get("warehouse", "")
-        if not warehouse:
-            raise CatalogError("say which warehouse: the name of a bucket, as ?warehouse=NAME")
-        endpoints = [f"{row.method} {row.url}" for row in self.rows if row.url != CONFIG]
-        return json_answer(200, {"defaults": {}, "overrides": {"prefix": warehouse}, "endpoints": endpoints})
-
-
-def _with_error_answers(handle: Handler) -> Handler:
-    """Wraps an operation so that its errors have the format of the Iceberg specification."""
-
-    async def answer_any(request: Request) -> Answer:
+    async def handle(self, request: Request) -> Answer:
+        """Answer a request for a URL with /v1/ in it. Errors have the specification's format."""
         try:
-            return await handle(request)
-        except Conflict as error:
-            return error_answer(CommitFailed(str(error)))
+            return await self._answer(request, request.path.partition("/v1/")[2].split("/"))
         except AmberioError as error:
+            self._verifier.add_reference(error, request.request_id)
+            request.error_code = error.code
             return error_answer(error)
 
-    return answer_any
+    async def _answer(self, request: Request, path: list[str]) -> Answer:
+        content = await read_body(request, BODY_BYTES_MAX)
+        if (request.method, path) == ("POST", ["oauth", "tokens"]):
+            request.operation = "iceberg_get_token"
+            return await self._authentication.issue_token(request, content)
+        row, name, segments = _route(request, path)
+        request.operation = f"iceberg_{row.handle.__name__}"
+        properties = await self._authentication.verify(request, content)
+        warehouse = await self._catalog.open(name, request.identity, properties)
+        for expected in owners_expected(request):
+            check_owner(OWNER_EXPECTED.decode(), expected, warehouse.bucket.owner)
+        return await row.handle(Call(request, content, warehouse, segments))
+
+
+async def get_config(call: Call) -> Answer:
+    """A client's configuration. It shows no more than S3 does to anybody: that the bucket exists, and its region."""
+    config = {
+        "defaults": call.s3_settings,
+        "overrides": {"prefix": call.warehouse.bucket.name},
+        "endpoints": [f"{row.method} /v1/{{prefix}}{row.url}" for row in SPECIFIED],
+        "idempotency-key-lifetime": f"PT{KEY_LIFETIME_MS // 60_000}M",
+    }
+    return json_answer(200, config)
+
+
+def _route(request: Request, path: list[str]) -> tuple[Row, str, dict[str, str]]:
+    """Without a prefix, the warehouse is that in the query, or the default."""
+    default = arguments.query_arguments(request.query).get("warehouse", "").removeprefix(SCHEME).rstrip("/")
+    if (request.method, path) == ("GET", ["config"]):
+        return Row("GET", "/config", get_config), default or DEFAULT_WAREHOUSE, {}
+    for warehouse, rest in ((unquote(path[0]), path[1:]), (default or DEFAULT_WAREHOUSE, path)):
+        for row in ROWS:
+            if row.method == request.method and (segments := matched(row.url, rest)) is not None:
+                return row, warehouse, segments
+    raise NoSuchRoute(f"the catalog has no {request.method} {request.path[:200]}; /v1/config lists what it has")

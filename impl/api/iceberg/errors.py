@@ -4,6 +4,7 @@ from typing import ClassVar
 
 import msgspec
 
+from impl.access.denials import Denied
 from impl.api.http.exchange import Answer, json_answer
 from impl.errors import AmberioError, OutcomeUnknown
 
@@ -14,6 +15,27 @@ class CatalogError(AmberioError):
     type: ClassVar[str] = "BadRequestException"
     code, status = "BadRequest", 400
     remedy = "Correct what the message names."
+
+
+class IllegalArgument(CatalogError):
+    """A version of a view is not valid."""
+
+    type, code, status = "IllegalArgumentException", "IllegalArgument", 400
+    remedy = "Correct what the message names."
+
+
+class NotAuthorized(CatalogError):
+    """The credentials are wrong, revoked or expired."""
+
+    type, code, status = "NotAuthorizedException", "NotAuthorized", 401
+    remedy = "Get a new token, or check the key and the clock."
+
+
+class NoSuchWarehouse(CatalogError):
+    """There is no bucket of this name."""
+
+    type, code, status = "NoSuchWarehouseException", "NoSuchWarehouse", 404
+    remedy = "Check the client's `warehouse`, or create the bucket."
 
 
 class NoSuchNamespace(CatalogError):
@@ -28,6 +50,20 @@ class NoSuchTable(CatalogError):
 
     type, code, status = "NoSuchTableException", "NoSuchTable", 404
     remedy = "Check the name, or create the table."
+
+
+class NoSuchView(CatalogError):
+    """There is no such view."""
+
+    type, code, status = "NoSuchViewException", "NoSuchView", 404
+    remedy = "Check the name, or create the view."
+
+
+class NoSuchFile(CatalogError):
+    """A file of the table, or a data filter, does not exist."""
+
+    type, code, status = "NotFoundException", "NoSuchFile", 404
+    remedy = "Check the name. If metadata was deleted, register an earlier file with `overwrite`."
 
 
 class AlreadyExists(CatalogError):
@@ -51,11 +87,18 @@ class CommitFailed(CatalogError):
     remedy = "Load the table again, then retry the commit; clients do so by themselves."
 
 
+class Unprocessable(CatalogError):
+    """A property is to be set and removed at once."""
+
+    type, code, status = "UnprocessableEntityException", "Unprocessable", 422
+    remedy = "Name it only once."
+
+
 class Forbidden(CatalogError):
-    """The policy of the bucket does not allow this to the client."""
+    """A policy, a data filter or a quota does not allow this."""
 
     type, code, status = "ForbiddenException", "Forbidden", 403
-    remedy = "Have the owner of the bucket allow it in its policy ([access](access.md))."
+    remedy = "Ask the owner of the warehouse ([access to tables](iceberg-access.md))."
 
 
 class NotInstalled(CatalogError):
@@ -75,5 +118,9 @@ def error_answer(error: AmberioError) -> Answer:
     """The answer for an error. An unknown outcome is a 500: the client must check if its commit was applied."""
     if isinstance(error, OutcomeUnknown):
         return json_answer(500, {"error": _Error(str(error), "CommitStateUnknownException", 500)})
-    type = error.type if isinstance(error, CatalogError) else error.code
-    return json_answer(error.status, {"error": _Error(str(error), type, error.status)})
+    by_status = {400: CatalogError.type, 403: Forbidden.type, 503: "ServiceUnavailableException"}
+    type = error.type if isinstance(error, CatalogError) else by_status.get(error.status, error.code)
+    headers = error.headers if isinstance(error, Denied) else ()
+    if error.retry_after_s is not None:
+        headers += (("Retry-After", str(error.retry_after_s)),)
+    return json_answer(error.status, {"error": _Error(str(error), type, error.status)}, headers)

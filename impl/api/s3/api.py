@@ -47,9 +47,9 @@ from impl.doors import Clock
 from impl.errors import AmberioError
 from impl.rules.replication import STAMP_HEADER
 
-OTHERS: Final = ("/_", "/internal/")
+OTHERS: Final = ("/_", "/internal/", "/iceberg/v1/", "/delta-sharing/v1/")
 """The URL prefixes of the other APIs."""
-PATTERN: Final = r"/(?!_|internal/).*"
+PATTERN: Final = r"/(?!_|internal/|iceberg/v1/|delta-sharing/v1/).*"
 METHODS: Final = ("GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "OPTIONS")
 FORM: Final[Place] = ("POST", "bucket", "")
 """A form upload: its key and its credentials are in the body."""

@@ -15,22 +15,15 @@ from impl.access.auth import Verifier
 from impl.access.credentials import KeyRing
 from impl.access.policy import AccessRequest, Decision, Policy
 from impl.access.settings import MonitoringSettings, NativeSettings
-from impl.api.encryption.service import Encryption
 from impl.api.guard import Guard
 from impl.api.http.body import BodyStream
 from impl.api.http.exchange import Request, answer_to
-from impl.api.iceberg.commits import Commits
-from impl.api.iceberg.errors import Forbidden
-from impl.api.iceberg.files import Files
-from impl.api.iceberg.namespaces import Namespaces
-from impl.api.iceberg.requests import ICEBERG
 from impl.api.metrics import metrics_route
 from impl.api.native import PREFIX, NativeApi
 from impl.api.rights import BLOBS
 from impl.api.s3.api import S3Api
 from impl.api.tests.double import NodeDouble
 from impl.api.tests.faces import ACCOUNTS, KEYS, Faces
-from impl.api.writers import Writers
 from impl.config.settings import S3Settings
 from impl.doors import RealClock
 
@@ -99,33 +92,6 @@ def test_other_requests_get_their_turn_while_a_policy_is_compared_with_many_keys
 
     decision_of = Policy.decide
     monkeypatch.setattr(Policy, "decide", decide)
-    asyncio.run(story())
-
-
-def test_other_requests_get_their_turn_while_a_policy_is_compared_with_many_tables() -> None:
-    asked: list[str] = []
-
-    def may(action: str, key: str) -> bool:
-        asked.append(key)
-        return key != "db/99/"
-
-    async def story() -> None:
-        changes = [{"identifier": {"namespace": ["db"], "name": str(number)}} for number in range(100)]
-        request = Request("POST", f"{ICEBERG}/v1/lake/transactions/commit", "", {}, "r")
-        request.body, request.may = json.dumps({"table-changes": changes}).encode(), may
-        node = NodeDouble()
-        committing = asyncio.create_task(
-            Commits(Namespaces(node), Files(node, Encryption.without_keys(node), Writers(node))).commit_transaction(
-                request
-            )
-        )
-        seen = [0]
-        while not committing.done():
-            await asyncio.sleep(0)
-            seen.append(len(asked))
-        assert isinstance(committing.exception(), Forbidden) and len(asked) == 100
-        assert max(after - before for before, after in pairwise(seen)) == 1
-
     asyncio.run(story())
 
 

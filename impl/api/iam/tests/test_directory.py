@@ -7,17 +7,13 @@ import pytest
 from msgspec.structs import replace
 
 from impl.access.arns import account_id
-from impl.access.bucket import Bucket
 from impl.access.credentials import Credential, Credentials, Identity
 from impl.access.errors import AccessDenied, ExpiredToken, InvalidAccessKeyId, InvalidToken
 from impl.access.iam import store
 from impl.access.iam.errors import LimitExceeded, NoSuchEntity, ValidationError
 from impl.access.iam.records import User
 from impl.access.tests.policies import S3, allow, document
-from impl.api.http.exchange import Request
 from impl.api.iam.tests.rig import OWNER, Iam, may
-from impl.api.iceberg.errors import Forbidden
-from impl.api.iceberg.requests import check_location
 from impl.errors import InternalError, NoQuorum
 
 ROOT = Identity("AKIAROOT", "ops", root=True)
@@ -127,14 +123,3 @@ async def test_a_parameter_that_would_be_ignored_fails_the_call(iam: Iam) -> Non
     with pytest.raises(ValidationError, match="PermissionBoundary"):
         await iam.call(OWNER, "CreateUser", UserName="ann", PermissionBoundary="misspelt")
     assert (await iam.call(OWNER, "ListUsers"))["Users"] == []
-
-
-@story
-async def test_a_user_does_not_count_as_the_owner_who_may_put_a_table_anywhere(iam: Iam) -> None:
-    request = Request("POST", "/", "", {}, "r")
-    request.bucket, request.account, request.may = Bucket("lake", 0, OWNER.name, ""), OWNER.name, lambda *_: True
-    request.identity = OWNER
-    check_location(request, "s3://lake/secret", "s3://lake/db/table/")
-    request.identity = await iam.user("ann", allow("s3:*", f"{S3}lake/db/*"))
-    with pytest.raises(Forbidden):
-        check_location(request, "s3://lake/secret", "s3://lake/db/table/")

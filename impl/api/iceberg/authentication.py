@@ -1,0 +1,86 @@
+"""Who sent a request to the catalog: by SigV4, by the bearer token of a key, or by a token of OAuth2.
+
+OAuth2's client credentials (RFC 6749 section 4.4) are an access key and its secret. Its token is a sealed session of
+that key: it is good for the catalog only, and ends at once when the key is revoked.
+"""
+
+import base64
+from contextlib import suppress
+from typing import Final
+from urllib.parse import parse_qsl, unquote
+
+from impl.access.auth import AuthKind, Verifier
+from impl.access.credentials import ANONYMOUS, Identity
+from impl.access.errors import S3Error
+from impl.access.policy_conditions import RequestProperties
+from impl.api.guard import check_body, seen_by_policies
+from impl.api.http.exchange import Answer, Request, json_answer
+from impl.api.iceberg.catalog.warehouse import Catalog
+from impl.api.iceberg.errors import NotAuthorized
+from impl.api.iceberg.operations.delegation import LIFETIME_S, NO_STORE
+from impl.errors import BadSeal
+
+_PURPOSE: Final = "catalog token"
+_MARK: Final = "catalog-"
+
+
+class Authentication:
+    """Verifies requests, and issues tokens."""
+
+    def __init__(self, catalog: Catalog, verifier: Verifier) -> None:
+        self._catalog = catalog
+        self._directory = catalog.directory
+        self._verifier = verifier
+
+    async def verify(self, request: Request, content: bytes) -> RequestProperties:
+        """Set the request's identity, and return what policies may know of it. Raises NotAuthorized, RateLimited."""
+        now_s = self._catalog.clock.now_ms() // 1000
+        try:
+            identity, kind = await self._sender(request, content, now_s)
+        except (S3Error, BadSeal) as error:
+            if not self._catalog.is_open:
+                raise NotAuthorized(f"the credentials are not valid: {error}") from None
+            identity, kind = ANONYMOUS, AuthKind.ANONYMOUS
+        request.signed_by(identity)
+        return RequestProperties(
+            request.source_ip, request.is_tls, now_s, seen_by_policies(request), {}, kind.value or None
+        )
+
+    async def issue_token(self, request: Request, content: bytes) -> Answer:
+        """The token endpoint. Java's client renews a token by an exchange; that, too, needs the secret."""
+        form = dict(parse_qsl(content[:16_384].decode("latin-1")))
+        if form.get("grant_type") not in ("client_credentials", "urn:ietf:params:oauth:grant-type:token-exchange"):
+            return json_answer(400, {"error": "unsupported_grant_type", "error_description": "use client_credentials"})
+        try:
+            request.signed_by(await self._verifier.check_secret(*_client_of(request, form)))
+        except S3Error:
+            return json_answer(
+                401, {"error": "invalid_client", "error_description": "give an access key and its secret"}
+            )
+        session = await self._directory.vend(request.identity, None, LIFETIME_S)
+        sealed = await self._directory.keys.seal(f"{session.access_key_id} {session.token}".encode(), _PURPOSE)
+        token = {"access_token": _MARK + sealed, "token_type": "bearer", "expires_in": LIFETIME_S}
+        return json_answer(
+            200, token | {"issued_token_type": "urn:ietf:params:oauth:token-type:access_token"}, (NO_STORE,)
+        )
+
+    async def _sender(self, request: Request, content: bytes, now_s: int) -> tuple[Identity, AuthKind]:
+        scheme, _, proof = (request.header(b"authorization") or "").partition(" ")
+        sent = request.method, request.path, request.query, request.headers
+        if scheme.lower() == "bearer" and proof.startswith(f"{_MARK}amk"):
+            key_id, token = self._directory.keys.open(proof.removeprefix(_MARK), _PURPOSE).decode().split()
+            return (await self._directory.credential(key_id, token)).identity, AuthKind.BEARER
+        if "/aws4_request" in proof and "/s3/aws4_request" not in proof:
+            return await self._verifier.verify_rest(*sent, content, now_s), AuthKind.HEADER
+        verified, request.body = await self._verifier.verify(*sent, now_s), content
+        check_body(request, verified.payload)
+        return verified.identity, verified.kind
+
+
+def _client_of(request: Request, form: dict[str, str]) -> tuple[str, str]:
+    scheme, _, proof = (request.header(b"authorization") or "").partition(" ")
+    if scheme.lower() == "basic":
+        with suppress(ValueError):
+            key_id, secret = base64.b64decode(proof).decode().split(":", 1)
+            return unquote(key_id), unquote(secret)
+    return form.get("client_id", ""), form.get("client_secret", "")

@@ -1,0 +1,1 @@
+"""The handlers of the REST catalog. `call.py` shows how one is declared."""

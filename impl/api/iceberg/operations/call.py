@@ -1,0 +1,175 @@
+"""How an operation is declared, and what its handler is given.
+
+    @operation("GET", TABLE)
+    async def load_table(call: Call) -> Answer: ...
+
+The function's name is the operation's in metrics and logs. It must check a right before it reveals anything.
+"""
+
+import base64
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Final, NamedTuple, TypeVar
+from urllib.parse import unquote_plus
+
+import msgspec
+
+from impl.api import arguments
+from impl.api.http.exchange import Answer, Request, json_answer
+from impl.api.iceberg.catalog.entries import SEPARATOR, Entry, Kind, Name, checked
+from impl.api.iceberg.catalog.resources import Resource
+from impl.api.iceberg.catalog.store import Key, Transaction
+from impl.api.iceberg.catalog.warehouse import Catalog, Warehouse
+from impl.api.iceberg.errors import CatalogError
+
+NAMESPACE: Final = "/namespaces/{namespace}"
+TABLE: Final = NAMESPACE + "/tables/{table}"
+VIEW: Final = NAMESPACE + "/views/{view}"
+NO_CONTENT: Final = Answer(204)
+PAGE_MAX: Final = 1000
+UNPAGED_MAX: Final = 100_000
+T = TypeVar("T")
+
+
+class Identifier(msgspec.Struct, frozen=True):
+    """A table or view in a body."""
+
+    namespace: Name
+    name: str
+
+    @property
+    def whole(self) -> Name:
+        """Its name."""
+        return (*self.namespace, self.name)
+
+
+@dataclass(frozen=True)
+class Call:
+    """An authenticated request. `segments` are the variable parts of its URL, still percent-encoded."""
+
+    request: Request
+    content: bytes
+    warehouse: Warehouse
+    segments: Mapping[str, str]
+
+    @property
+    def catalog(self) -> Catalog:
+        """The node's catalog."""
+        return self.warehouse.catalog
+
+    @cached_property
+    def query(self) -> dict[str, str]:
+        """The arguments in the URL."""
+        return arguments.query_arguments(self.request.query)
+
+    @property
+    def namespace(self) -> Name:
+        """The namespace in the URL; () if there is none."""
+        return split(self.segments.get("namespace", ""))
+
+    @property
+    def s3_settings(self) -> dict[str, str]:
+        """The properties with which the client finds the warehouse's files."""
+        regions = dict.fromkeys(("s3.region", "client.region"), self.catalog.region)
+        return {"s3.endpoint": origin_of(self.request), "s3.path-style-access": "true", **regions}
+
+    def body(self, kind: type[T]) -> T:
+        """The body. Raises CatalogError."""
+        return decode_body(self.content, kind)
+
+    async def find(self, kind: Kind, name: Name) -> Resource:
+        """Something that the body names. Raises CatalogError."""
+        return await Resource.find(self.warehouse, kind, checked(name))
+
+    async def resource(self) -> Resource:
+        """What the URL names: a table, a view, a namespace or the warehouse."""
+        kind: Kind = "view" if "view" in self.segments else "table"
+        if kind in self.segments:
+            return await self.find(kind, (*self.namespace, unquote_plus(self.segments[kind])))
+        return await Resource.find(self.warehouse, "namespace", self.namespace)
+
+    async def change(self, queue: str, decide: Callable[[Transaction[Entry]], Awaitable[T]]) -> T | None:
+        """As `Store.change`, with the request's Idempotency-Key."""
+        request, key = self.request, None
+        if text := request.header(b"idempotency-key"):
+            key = Key.of(text, f"{request.account} {request.operation}", self.catalog.clock.now_ms())
+        return await self.catalog.store.change(queue, decide, key)
+
+    async def edit(self, resource: Resource, action: str, edited: Callable[[Entry], Entry | None]) -> Entry | None:
+        """Change one entry, if the caller may. Returns it as it was; None if an earlier attempt has done this."""
+
+        async def decide(transaction: Transaction[Entry]) -> Entry:
+            entry = (await resource.within(transaction)).require(action).entry
+            transaction.put(resource.path, edited(entry))
+            return entry
+
+        return await self.change(resource.require(action).path, decide)
+
+    @property
+    def after(self) -> str:
+        """Where the requested page begins. Raises CatalogError."""
+        try:
+            return base64.b16decode(self.query.get("pageToken", "")).decode("ascii")
+        except ValueError:
+            raise CatalogError("pageToken is not one that this catalog gave; start the listing again") from None
+
+    async def page(self, field: str, items: AsyncIterator[tuple[str, object]]) -> Answer:
+        """A page of items, each of which comes with its position. A client that knows no pages gets all."""
+        size = self.query.get("pageSize", str(PAGE_MAX if "pageToken" in self.query else UNPAGED_MAX))
+        if not size.isdecimal() or len(size) > 10 or not int(size):
+            raise CatalogError(f"pageSize is {size[:20]!r}; use a positive number")
+        found, last = list[object](), ""
+        async for position, item in items:
+            if len(found) == min(int(size), UNPAGED_MAX):
+                return json_answer(200, {field: found, "next-page-token": base64.b16encode(last.encode()).decode()})
+            found.append(item)
+            last = position
+        return json_answer(200, {field: found, "next-page-token": None})
+
+
+Handler = Callable[[Call], Awaitable[Answer]]
+
+
+class Row(NamedTuple):
+    """An operation. `url` is below /v1/{prefix}."""
+
+    method: str
+    url: str
+    handle: Handler
+
+
+def operation(method: str, *urls: str) -> Callable[[Handler], Handler]:
+    """Declare a function as the handler of these URLs."""
+
+    def declare(handle: Handler) -> Handler:
+        vars(handle)["rows"] = [Row(method, url, handle) for url in urls]
+        return handle
+
+    return declare
+
+
+def decode_body(content: bytes, kind: type[T]) -> T:
+    """A JSON body; an empty one is an empty object. Raises CatalogError."""
+    try:
+        return msgspec.json.decode(content or b"{}", type=kind)
+    except (ValueError, RecursionError) as error:
+        raise CatalogError(f"the body is not valid: {str(error)[:200]}") from None
+
+
+def split(segment: str) -> Name:
+    """The levels of a namespace in a URL. Java's clients encode a space as `+`. Raises CatalogError."""
+    return checked(tuple(unquote_plus(segment).split(SEPARATOR))) if segment else ()
+
+
+def origin_of(request: Request) -> str:
+    """The URL of this cluster, as the client reaches it."""
+    return f"{'https' if request.is_tls else 'http'}://{request.header(b'host')}"
+
+
+def matched(url: str, path: Sequence[str]) -> dict[str, str] | None:
+    """The segments of a path that stand for the {variables} of a URL; None if it is another URL."""
+    pairs = list(zip(wanted := url.split("/")[1:], path, strict=False))
+    if len(wanted) != len(path) or not all(given and (name == given or name[0] == "{") for name, given in pairs):
+        return None
+    return {name[1:-1]: given for name, given in pairs if name[0] == "{"}

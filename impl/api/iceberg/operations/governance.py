@@ -1,0 +1,253 @@
+"""Our endpoints beside the specification's: policies, roles, tags, quotas, encryption prefixes and data filters."""
+
+import dataclasses
+from collections.abc import Callable
+from typing import Annotated, Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from impl.access.arns import account_id, normalised
+from impl.access.credentials import Identity
+from impl.access.iam import principals
+from impl.access.iam.records import Role, User
+from impl.api.http.exchange import Answer, json_answer
+from impl.api.iceberg.catalog import policies
+from impl.api.iceberg.catalog.entries import Count, DataFilter, Document, Entry, Kind, Name, checked
+from impl.api.iceberg.catalog.files import key_of
+from impl.api.iceberg.catalog.resources import Resource
+from impl.api.iceberg.errors import CatalogError, Forbidden, NoSuchFile
+from impl.api.iceberg.formats import tables
+from impl.api.iceberg.formats.scans import field_ids
+from impl.api.iceberg.operations.call import NAMESPACE, NO_CONTENT, TABLE, VIEW, Call, operation
+from impl.api.iceberg.operations.commits import current
+
+FILTERS_MAX: Final = 50
+_Short = Annotated[str, msgspec.Meta(max_length=256)]
+
+
+class _Policy(Document, frozen=True):
+    policy: str | dict[str, Any] | None
+
+
+class _Binding(Document, frozen=True):
+    role: str
+    principals: tuple[str, ...]
+
+
+class _Tags(Document, frozen=True):
+    tags: Annotated[dict[_Short, _Short], msgspec.Meta(max_length=50)]
+
+
+class _Quota(Document, frozen=True):
+    max_tables: Count | None
+
+
+class _Encryption(Document, frozen=True):
+    required_location_prefix: str | None
+
+
+class _Filter(Document, frozen=True):
+    principals: tuple[str, ...]
+    allowed_columns: tuple[str, ...] | None = None
+    excluded_columns: tuple[str, ...] = ()
+    row_filter: Annotated[str, msgspec.Meta(max_length=2000)] = ""
+
+
+class _Question(Document, frozen=True):
+    principal: str
+    action: str
+    namespace: Name = ()
+    table: str | None = None
+
+
+def _everywhere(ending: str) -> list[str]:
+    return [f"{level}/{ending}" for level in ("/catalog", NAMESPACE, TABLE, VIEW)]
+
+
+@operation("PUT", *_everywhere("policy"))
+async def put_policy(call: Call) -> Answer:
+    """Replace the policy of one level; null removes it. Its roles stay."""
+    resource, policy = (await call.resource()).require("PutPolicy"), call.body(_Policy).policy
+    text = (
+        ""
+        if policy is None
+        else _valid(call, policy if isinstance(policy, str) else msgspec.json.encode(policy).decode())
+    )
+    await call.edit(resource, "PutPolicy", lambda entry: replace(entry, policy=text))
+    return NO_CONTENT
+
+
+@operation("PUT", *_everywhere("role-binding"))
+async def put_role_binding(call: Call) -> Answer:
+    """Replace the principals of one role at one level. Its policy and its other roles stay."""
+    resource, asked = (await call.resource()).require("PutPolicy"), call.body(_Binding)
+    if asked.role not in policies.ROLES:
+        raise CatalogError(f"there is no role {asked.role[:50]!r}; use one of {', '.join(policies.ROLES)}")
+    if asked.principals:
+        _valid(call, policies.of_role(asked.role, asked.principals))
+
+    def bound(entry: Entry) -> Entry:
+        return replace(entry, roles={k: v for k, v in (entry.roles | {asked.role: asked.principals}).items() if v})
+
+    await call.edit(resource, "PutPolicy", bound)
+    return NO_CONTENT
+
+
+@operation("GET", *_everywhere("effective-policy"))
+async def get_effective_policy(call: Call) -> Answer:
+    """All policies that apply, from the warehouse down; and the roles of this level."""
+    resource = (await call.resource()).require("GetPolicy")
+    applying = policies.documents(resource.name, resource.levels)
+    found = [{"level": level, "policy": msgspec.Raw(document.encode())} for level, document in applying]
+    lends = resource.levels[0].storage_key is not None
+    return json_answer(200, {"policies": found, "roles": resource.entry.roles, "has-storage-key": lends})
+
+
+@operation("POST", "/simulate-policy")
+async def simulate_policy(call: Call) -> Answer:
+    """The decision if another principal sent a request from where the caller is, and its reason."""
+    (await call.resource()).require("GetPolicy")
+    asked = call.body(_Question)
+    if (action := asked.action.removeprefix("iceberg:")) not in policies.S3_ACTION:
+        raise CatalogError(f"there is no action {action[:50]!r}; use one of {', '.join(policies.S3_ACTION)}")
+    kind: Kind = "table" if asked.table else "namespace"
+    name = (*asked.namespace, asked.table) if asked.table else asked.namespace
+    other = dataclasses.replace(call.warehouse, identity=await _identity(call, normalised(asked.principal)))
+    resource = await Resource.find(other, kind, name and checked(name))
+    verdict, filters = resource.decide(action), [each.id for each in resource.filters]
+    return json_answer(200, {"decision": verdict.outcome, "reason": verdict.reason, "data-filters": filters})
+
+
+@operation("PUT", "/catalog/storage-key")
+async def put_storage_key(call: Call) -> Answer:
+    """Let the catalog lend the rights of the key that signed this request, which must be the owner's."""
+    if not call.warehouse.is_owner:
+        raise Forbidden("only the account that owns the bucket can set the storage key")
+    key = await call.catalog.reference_to(call.warehouse.identity)
+    await call.edit(await call.resource(), "PutPolicy", lambda entry: replace(entry, storage_key=key))
+    return NO_CONTENT
+
+
+@operation("DELETE", "/catalog/storage-key")
+async def delete_storage_key(call: Call) -> Answer:
+    """Stop lending."""
+    await call.edit(await call.resource(), "PutPolicy", lambda entry: replace(entry, storage_key=None))
+    return NO_CONTENT
+
+
+@operation("GET", *_everywhere("tags"))
+async def get_tags(call: Call) -> Answer:
+    """The tags of one level, and those that conditions see there."""
+    resource = (await call.resource()).require("GetTags")
+    return json_answer(200, {"tags": resource.entry.tags, "effective-tags": resource.tags})
+
+
+@operation("PUT", *_everywhere("tags"))
+async def put_tags(call: Call) -> Answer:
+    """Replace the tags of one level."""
+    await call.edit(await call.resource(), "PutTags", lambda entry: replace(entry, tags=call.body(_Tags).tags))
+    return NO_CONTENT
+
+
+@operation("GET", NAMESPACE + "/quota")
+async def get_quota(call: Call) -> Answer:
+    """How many tables and views a namespace may have, and has."""
+    entry = (await call.resource()).require("LoadNamespace").entry
+    return json_answer(200, {"max-tables": entry.members_max, "tables": entry.members})
+
+
+@operation("PUT", NAMESPACE + "/quota")
+async def put_quota(call: Call) -> Answer:
+    """Set the quota; null removes it."""
+    return await _limit(call, lambda entry: replace(entry, members_max=call.body(_Quota).max_tables))
+
+
+@operation("GET", NAMESPACE + "/encryption-policy")
+async def get_encryption_policy(call: Call) -> Answer:
+    """Where the tables of a namespace must be."""
+    return json_answer(200, _Encryption((await call.resource()).require("LoadNamespace").entry.location_prefix or None))
+
+
+@operation("PUT", NAMESPACE + "/encryption-policy")
+async def put_encryption_policy(call: Call) -> Answer:
+    """Require new tables to be below a prefix, such as one for which the bucket's policy demands encryption."""
+
+    def edited(entry: Entry) -> Entry:
+        if prefix := (call.body(_Encryption).required_location_prefix or "").rstrip("/"):
+            key_of(call.warehouse.bucket, prefix)
+        return replace(entry, location_prefix=prefix)
+
+    return await _limit(call, edited)
+
+
+@operation("POST", TABLE + "/data-filters")
+async def create_data_filter(call: Call) -> Answer:
+    """Hide rows or columns from some principals. Columns that are added later are hidden, too."""
+    from impl.api.iceberg.formats.rewriting import row_filter  # late: it imports most of pyarrow
+
+    table, asked = (await call.resource()).require("PutDataFilter"), call.body(_Filter)
+    policies.parse(policies.of_role("TableReader", asked.principals), "the filter")
+    schema = tables.parsed(tables.with_snapshots(tables.decode((await current(table)).content), set())).schema()
+    names = tuple(field.name for field in schema.fields)
+    allowed = names if asked.allowed_columns is None else asked.allowed_columns
+    columns = tuple(name for name in allowed if name not in asked.excluded_columns)
+    if not columns or not {*allowed, *asked.excluded_columns} <= set(names):
+        raise CatalogError(f"a filter must leave a column, and name only these: {', '.join(names)[:500]}")
+    await call.catalog.in_thread(lambda: row_filter(asked.row_filter, schema))
+    whom = tuple(map(normalised, asked.principals))
+    new = DataFilter(call.catalog.random.token()[:16], whom, columns, asked.row_filter, field_ids(schema))
+
+    def added(entry: Entry) -> Entry:
+        if len(entry.filters) >= FILTERS_MAX:
+            raise CatalogError(f"the table has {FILTERS_MAX} data filters already; delete one")
+        return replace(entry, filters=(*entry.filters, new))
+
+    await call.edit(table, "PutDataFilter", added)
+    return json_answer(200, new)
+
+
+@operation("GET", TABLE + "/data-filters")
+async def list_data_filters(call: Call) -> Answer:
+    """The data filters of a table."""
+    return json_answer(200, {"filters": (await call.resource()).require("GetPolicy").entry.filters})
+
+
+@operation("DELETE", TABLE + "/data-filters/{id}")
+async def delete_data_filter(call: Call) -> Answer:
+    """Remove a data filter."""
+
+    def removed(entry: Entry) -> Entry:
+        if (kept := tuple(each for each in entry.filters if each.id != call.segments["id"])) == entry.filters:
+            raise NoSuchFile(f"the table has no data filter {call.segments['id'][:50]}")
+        return replace(entry, filters=kept)
+
+    await call.edit(await call.resource(), "PutDataFilter", removed)
+    return NO_CONTENT
+
+
+def _valid(call: Call, document: str) -> str:
+    if (
+        policies.parse(document, "the policy", call.warehouse.bucket.name).is_public
+        and call.warehouse.bucket.blocked.block_public_policy
+    ):
+        raise Forbidden("this would be public, and the bucket blocks public policies")
+    return document
+
+
+async def _limit(call: Call, edited: Callable[[Entry], Entry]) -> Answer:
+    """This needs the right on the whole warehouse: the owner of a namespace could grant itself any other."""
+    (await Resource.find(call.warehouse, "namespace", ())).require("PutLimits")
+    await call.edit(await call.resource(), "PutLimits", edited)
+    return NO_CONTENT
+
+
+async def _identity(call: Call, name: str) -> Identity:
+    """An account by its name; or a user or role of the caller's account, as the policies of others are private."""
+    if name and not name.startswith("arn:"):
+        return Identity(name, name)
+    account = await call.catalog.directory.account(account_id(call.request.account))
+    holder = None if account is None else account.at(User, name) or account.at(Role, name)
+    if account is None or holder is None:
+        raise CatalogError(f"{name[:200]!r} is not the name of an account, or a user or role of the caller's account")
+    return Identity(name, account.name, issued=principals.of_holder(account, holder, is_operator=False))

@@ -1,0 +1,151 @@
+"""What readers ask for: a table's metadata, credentials for its files, signatures, and plans of scans.
+
+All of it goes through `visible`. For a caller whom a data filter names, that is a filtered copy in another directory.
+"""
+
+import hashlib
+import re
+from contextlib import suppress
+from typing import Final
+from urllib.parse import quote
+
+import msgspec
+
+from impl.api.http.exchange import Answer, json_answer
+from impl.api.iceberg.catalog.entries import SEPARATOR, Entry
+from impl.api.iceberg.catalog.files import Files
+from impl.api.iceberg.catalog.resources import Resource
+from impl.api.iceberg.errors import Forbidden, NoSuchFile
+from impl.api.iceberg.formats import scans, tables
+from impl.api.iceberg.formats.file_io import BucketIO
+from impl.api.iceberg.formats.tables import Json
+from impl.api.iceberg.operations import delegation
+from impl.api.iceberg.operations.call import NO_CONTENT, TABLE, VIEW, Call, operation
+from impl.api.iceberg.operations.commits import Version, read_version
+
+_REPORTS: Final = ("scan-report", "commit-report")
+_GENERATED: Final = re.compile(r".*?/[0-9a-f]{32}(?=/)")
+
+
+@operation("GET", TABLE, VIEW)
+async def load(call: Call) -> Answer:
+    """A table or a view with its metadata; 304 if the client has that already."""
+    resource = await call.resource()
+    files, location = await visible(resource)
+    files.at(location).require("s3:GetObject", location)
+    if (etag := _etag(call, location)) in (call.request.header(b"if-none-match") or ""):
+        return Answer(304, (("ETag", etag),))
+    version = await read_version(files.at(location), location)
+    if call.query.get("snapshots") == "refs" and resource.kind == "table":
+        whole = tables.decode(version.content)
+        version = Version(
+            location, msgspec.json.encode(whole | {"snapshots": tables.with_snapshots(whole, set())["snapshots"]})
+        )
+    return await loaded(call, resource, files, version)
+
+
+@operation("GET", TABLE + "/credentials")
+async def load_credentials(call: Call) -> Answer:
+    """New credentials for a table's files."""
+    table = await call.resource()
+    files, _ = await visible(table)
+    return json_answer(200, _stored(call, files, await delegation.vended(table, files)), (delegation.NO_STORE,))
+
+
+@operation("POST", TABLE + "/sign")
+async def sign_request(call: Call) -> Answer:
+    """Sign one S3 request for a file of a table, which may be staged."""
+    table, asked = (await call.resource()).require("LoadTable"), call.body(delegation.Unsigned)
+    generated = _GENERATED.match(asked.location) if table.found is None else None
+    if generated and await call.catalog.store.get(call.warehouse.staged_path(table.name, generated[0])):
+        table = table.having(Entry("table", location=generated[0], is_managed=True)).require("CreateTable")
+    files, _ = await visible(table)
+    return json_answer(200, await delegation.signed(table, files, asked), (delegation.NO_STORE,))
+
+
+@operation("POST", TABLE + "/plan")
+async def plan_table_scan(call: Call) -> Answer:
+    """All files that a scan must read, in this one answer."""
+    files, location = await visible(await call.resource())
+    metadata, io, asked = tables.decode(await files.at(location).read(location)), BucketIO(files), call.body(Json)
+    tasks = await call.catalog.in_thread(lambda: scans.planned(scans.Table(metadata, io), asked))
+    return json_answer(200, {"status": "completed", "plan-id": call.request.request_id, **tasks})
+
+
+@operation("DELETE", TABLE + "/plan/{plan-id}")
+async def cancel_planning(call: Call) -> Answer:
+    """Clients release each plan after use. The server has kept nothing."""
+    (await call.resource()).require("LoadTable")
+    return NO_CONTENT
+
+
+@operation("POST", TABLE + "/metrics")
+async def report_metrics(call: Call) -> Answer:
+    """Count an engine's report of a scan or a commit."""
+    (await call.resource()).require("LoadTable")
+    kind = call.body(Json).get("report-type")
+    call.catalog.metrics.reports[kind if kind in _REPORTS else "other"] += 1
+    return NO_CONTENT
+
+
+async def visible(resource: Resource) -> tuple[Files, str]:
+    """The directory that the caller may read, and the location of its metadata. Raises AccessDenied, Forbidden."""
+    files, entry = await resource.files(f"Load{resource.kind.title()}"), resource.entry
+    if not resource.filters:
+        return files, entry.metadata_location
+    if files.identity is resource.warehouse.identity:
+        raise Forbidden(f"a data filter applies in {resource.label}, which needs a role or policy and a storage key")
+    copy = files.at(f"{copies_of(resource)}/{_digest(resource.filters, entry.metadata_location)}")
+    location = f"{copy.directory}/metadata/filtered.metadata.json"
+    async with resource.warehouse.catalog.copying.turn(location):
+        with suppress(NoSuchFile):
+            await copy.open(location)
+            return copy, location
+        await copy.write(location, msgspec.json.encode(await _filter(resource, files, copy)))
+    return copy, location
+
+
+def copies_of(table: Resource) -> str:
+    """The directory of a table's filtered copies. No namespace has this one (`slashed`)."""
+    return f"{table.base_location}/_filtered/{_digest(table.entry.location)}"
+
+
+async def loaded(call: Call, resource: Resource, files: Files, version: Version) -> Answer:
+    """The answer with a table or view, and the access to its files that the client asks for."""
+    wanted, access = _delegation(call) if resource.kind == "table" else "", dict[str, object](config={})
+    if "vended-credentials" in wanted:
+        config = await delegation.vended(resource, files)
+        access = {"config": config and call.s3_settings | config, **_stored(call, files, config)}  # DuckDB needs both
+    elif "remote-signing" in wanted:
+        namespace, table = (quote(SEPARATOR.join(part), safe="") for part in (resource.name[:-1], resource.name[-1:]))
+        url = f"v1/{files.bucket.name}{TABLE.format(namespace=namespace, table=table)}/sign"
+        access = {"config": delegation.REMOTE_SIGNING | {"s3.signer.endpoint": url}}
+    return json_answer(200, version.fields | access, (("ETag", _etag(call, version.location)), delegation.NO_STORE))
+
+
+async def _filter(table: Resource, files: Files, copy: Files) -> Json:
+    from impl.api.iceberg.formats.rewriting import filtered  # late: it imports most of pyarrow
+
+    location, source, target = table.entry.metadata_location, BucketIO(files), BucketIO(copy)
+    metadata = tables.decode(await files.at(location).read(location))
+    return await table.warehouse.catalog.in_thread(
+        lambda: filtered(scans.Table(metadata, source), table.filters, target, copy.directory)
+    )
+
+
+def _stored(call: Call, files: Files, config: dict[str, str]) -> Json:
+    return {"storage-credentials": [{"prefix": files.directory, "config": call.s3_settings | config}] if config else []}
+
+
+def _delegation(call: Call) -> str:
+    return call.request.header(b"x-iceberg-access-delegation") or ""
+
+
+def _etag(call: Call, location: str) -> str:
+    """It changes before the credentials in an answer expire."""
+    period = call.catalog.clock.now_ms() // (delegation.LIFETIME_S * 1000 // 2) if _delegation(call) else 0
+    return f'"{_digest(location, call.query.get("snapshots", "all"), _delegation(call), period)}"'
+
+
+def _digest(*values: object) -> str:
+    return hashlib.sha256(msgspec.json.encode(values)).hexdigest()[:32]

@@ -1,0 +1,191 @@
+"""Lists, creates, registers, renames and drops the members of namespaces: tables and views, which behave alike."""
+
+import asyncio
+import uuid
+from collections.abc import AsyncIterator, Awaitable, Callable
+
+import msgspec
+from msgspec.structs import replace
+
+from impl.api.http.exchange import Answer
+from impl.api.iceberg.catalog.entries import Entry, Kind, dotted
+from impl.api.iceberg.catalog.files import Files
+from impl.api.iceberg.catalog.resources import Resource
+from impl.api.iceberg.catalog.store import Transaction
+from impl.api.iceberg.errors import AlreadyExists
+from impl.api.iceberg.formats import tables, views
+from impl.api.iceberg.formats.tables import Json
+from impl.api.iceberg.operations.call import NAMESPACE, NO_CONTENT, TABLE, VIEW, Call, Identifier, operation
+from impl.api.iceberg.operations.commits import (
+    Version,
+    check_free,
+    claim,
+    count,
+    current,
+    publish,
+    read_version,
+    relocated,
+)
+from impl.api.iceberg.operations.loading import loaded
+from impl.api.iceberg.operations.maintenance import directories_of
+
+
+class _New(msgspec.Struct, frozen=True, rename="kebab"):
+    name: str
+    location: str | None = None
+    stage_create: bool | None = None
+
+
+class _Existing(msgspec.Struct, frozen=True, rename="kebab"):
+    name: str
+    metadata_location: str
+    overwrite: bool | None = None
+
+
+class _Renaming(msgspec.Struct, frozen=True):
+    source: Identifier
+    destination: Identifier
+
+
+@operation("HEAD", NAMESPACE, TABLE, VIEW)
+async def exists(call: Call) -> Answer:
+    """Is there such a namespace, table or view?"""
+    resource = await call.resource()
+    _ = resource.require(f"Load{resource.kind.title()}").entry
+    return NO_CONTENT
+
+
+@operation("GET", NAMESPACE + "/tables", NAMESPACE + "/views")
+async def list_members(call: Call) -> Answer:
+    """The names of a namespace's tables, or of its views."""
+    kind, start = _kind(call), call.warehouse.member_path((*call.namespace, ""))
+    _ = (await call.resource()).require(f"List{kind.title()}s").entry
+
+    async def members() -> AsyncIterator[tuple[str, Identifier]]:
+        async for path, summary in call.catalog.store.summaries(start, start + call.after):
+            if summary["kind"] == kind:
+                name = call.warehouse.member_at(path)
+                yield path.removeprefix(start), Identifier(name[:-1], name[-1])
+
+    return await call.page("identifiers", members())
+
+
+@operation("POST", NAMESPACE + "/tables", NAMESPACE + "/views")
+async def create(call: Call) -> Answer:
+    """Create a table or a view. A staged table is only described; its first commit creates it."""
+    kind, asked, catalog = _kind(call), call.body(_New), call.catalog
+    action = f"Create{kind.title()}"
+    named = (await call.find(kind, (*call.namespace, asked.name))).require(action)
+    entry = Entry(kind, location=named.new_location(), is_managed=True)
+    if asked.location:
+        entry = relocated(named, entry, asked.location.rstrip("/"))
+    named.check_prefixes(entry.location)
+    created, unique = tables.created if kind == "table" else views.created, uuid.UUID(catalog.random.token(), version=4)
+    metadata = await asyncio.to_thread(created, call.body(Json), entry.location, unique, catalog.clock.now_ms())
+    new = named.having(entry)
+    if asked.stage_create and kind == "table":
+        check_free(named)
+        await _stage(call, new)
+        return await loaded(call, new, await new.files(action), Version("", msgspec.json.encode(metadata)))
+
+    async def add(transaction: Transaction[Entry]) -> Version:
+        await claim(new, transaction)
+        return await publish(new, action, metadata, transaction)
+
+    return await _added(call, new, add)
+
+
+@operation("POST", NAMESPACE + "/register", NAMESPACE + "/register-view")
+async def register(call: Call) -> Answer:
+    """Add a table or a view whose metadata the caller can read with its own rights in the bucket."""
+    kind, asked = _kind(call), call.body(_Existing)
+    named = (await call.find(kind, (*call.namespace, asked.name))).require(f"Create{kind.title()}")
+    named.check_choice(asked.metadata_location, call.namespace)
+    version = await read_version(call.warehouse.own_files(asked.metadata_location), asked.metadata_location)
+    metadata = tables.decode(version.content)
+    await asyncio.to_thread(tables.parsed if kind == "table" else views.parsed, metadata)
+    named.check_choice(location := metadata["location"].rstrip("/"), call.namespace)
+    named.check_prefixes(location)
+    entry = Entry(kind, version.location, location, call.warehouse.is_owner)
+
+    async def add(transaction: Transaction[Entry]) -> Version:
+        now, old = await named.within(transaction), entry
+        if asked.overwrite and now.found is not None and now.found.kind == kind:
+            old = now.require(f"Drop{kind.title()}").entry
+        else:
+            await claim(named, transaction)
+        transaction.put(
+            named.path, replace(entry, policy=old.policy, roles=old.roles, tags=old.tags, filters=old.filters)
+        )
+        return version
+
+    return await _added(call, named.having(entry), add)
+
+
+@operation("POST", "/tables/rename", "/views/rename")
+async def rename(call: Call) -> Answer:
+    """Rename a table or a view, also into another namespace, atomically. Its policies and filters go with it."""
+    kind, asked = _kind(call), call.body(_Renaming)
+    actions = (f"Load{kind.title()}", f"Rename{kind.title()}")
+    source = (await call.find(kind, asked.source.whole)).require(*actions)
+    target = (await call.find(kind, asked.destination.whole)).having(None).require(f"Create{kind.title()}")
+
+    async def move(transaction: Transaction[Entry]) -> None:
+        entry = (await source.within(transaction)).require(*actions).entry
+        if (other := await transaction.get(target.path)) is not None:
+            names = f"{dotted(source.name)} to {dotted(target.name)}"
+            raise AlreadyExists(f"Cannot rename {names}. {other.kind.title()} already exists")
+        if source.parent_path != target.parent_path:
+            target.check_prefixes(entry.location)
+            await count(source, -1, transaction)
+            await count(target, 1, transaction)
+        transaction.put(source.path, None)
+        transaction.put(target.path, entry)
+
+    await call.change(source.path, move)
+    call.catalog.metrics.observe(source.label, {})
+    return NO_CONTENT
+
+
+@operation("DELETE", TABLE, VIEW)
+async def drop(call: Call) -> Answer:
+    """Remove a table or a view from the catalog; with purgeRequested=true, then delete its files."""
+    named, purges = await call.resource(), call.query.get("purgeRequested", "").lower() == "true"
+    action = f"Drop{named.kind.title()}"
+
+    async def remove(transaction: Transaction[Entry]) -> tuple[Files, ...]:
+        resource = await named.within(transaction)
+        _ = resource.require(action).entry
+        await count(resource, -1, transaction)
+        transaction.put(resource.path, None)
+        return await directories_of(resource, action) if purges else ()
+
+    for files in await call.change(named.require(action).parent_path, remove) or ():
+        async for location, _ in files.listed():
+            await files.delete(location)
+    call.catalog.metrics.observe(named.label, {})
+    return NO_CONTENT
+
+
+def _kind(call: Call) -> Kind:
+    return "view" if call.request.path.endswith(("/views", "/register-view", "/views/rename")) else "table"
+
+
+async def _stage(call: Call, table: Resource) -> None:
+    path = call.warehouse.staged_path(table.name, table.entry.location)
+    _ = (await call.resource()).entry
+
+    async def note(transaction: Transaction[Entry]) -> None:
+        await transaction.get(path)
+        transaction.put(path, Entry("staged"))
+
+    if table.entry.is_managed:
+        await call.catalog.store.change(path, note)
+
+
+async def _added(call: Call, new: Resource, add: Callable[[Transaction[Entry]], Awaitable[Version]]) -> Answer:
+    files = await new.files(f"Create{new.kind.title()}")
+    if (version := await call.change(new.parent_path, add)) is not None:
+        return await loaded(call, new, files, version)
+    earlier = await call.find(new.kind, new.name)
+    return await loaded(call, earlier, await earlier.files(f"Load{new.kind.title()}"), await current(earlier))

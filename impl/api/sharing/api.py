@@ -1,0 +1,238 @@
+"""What recipients ask of Delta Sharing.
+
+A file's URL is a sealed ticket, which this API serves itself. Unlike a presigned URL of S3, it therefore ends with the
+token, obeys the recipient's networks, and stops working when the table is no longer shared.
+"""
+
+from dataclasses import dataclass
+from email.utils import formatdate
+from typing import Final, NamedTuple, TypeVar
+from urllib.parse import quote, unquote
+
+import msgspec
+
+from impl.access.credentials import Identity
+from impl.access.errors import AccessDenied
+from impl.access.principal import Principal
+from impl.api import arguments
+from impl.api.conditions import byte_range
+from impl.api.http.exchange import Answer, Request, json_answer, read_body
+from impl.api.iceberg.errors import CatalogError, Forbidden
+from impl.api.iceberg.formats.file_io import BucketIO
+from impl.api.iceberg.formats.scans import Table
+from impl.api.iceberg.formats.tables import Json, decode, refusing
+from impl.api.iceberg.operations.call import PAGE_MAX, decode_body, matched, origin_of
+from impl.api.sharing.delta_log import DeltaLog
+from impl.api.sharing.iceberg_log import IcebergLog
+from impl.api.sharing.queries import CAPABILITIES, Query, Question
+from impl.api.sharing.registry import Recipient, Registry, Share, SharedTable, Token, digest_of
+from impl.errors import AmberioError, BadSeal, NeverWritten, NoSuchRoute, RangeNotSatisfiable
+
+URL_LIFETIME_MS: Final = 3_600_000
+BODY_BYTES_MAX: Final = 64 * 1024
+TICKET: Final = "X-Amz-Signature"
+"""Delta Kernel fetches a URL as it is only if it has an argument of this name."""
+_SHARE: Final = "/shares/{share}"
+_TABLE: Final = _SHARE + "/schemas/{schema}/tables/{table}"
+ROUTES: Final = (
+    ("GET", "/shares", "list_shares"),
+    ("GET", _SHARE, "get_share"),
+    ("GET", _SHARE + "/schemas", "list_schemas"),
+    ("GET", _SHARE + "/schemas/{schema}/tables", "list_tables"),
+    ("GET", _SHARE + "/all-tables", "list_tables"),
+    ("HEAD", _TABLE, "version"),
+    ("GET", _TABLE + "/version", "version"),
+    ("GET", _TABLE + "/metadata", "metadata"),
+    ("POST", _TABLE + "/query", "query"),
+    ("GET", _TABLE + "/changes", "changes"),
+    ("GET", _TABLE + "/files/{file}", "file"),
+    ("HEAD", _TABLE + "/files/{file}", "file"),
+)
+_QUESTIONS: Final = {
+    each.__name__: each for each in (Question.version, Question.metadata, Question.query, Question.changes)
+}
+_CODES: Final = {
+    400: "INVALID_PARAMETER_VALUE",
+    401: "UNAUTHENTICATED",
+    403: "PERMISSION_DENIED",
+    404: "RESOURCE_DOES_NOT_EXIST",
+}
+T = TypeVar("T", "_Ticket", "_Page")
+
+
+class _Ticket(NamedTuple):
+    recipient: str
+    digest: str
+    location: str
+    expires_ms: int
+
+
+class _Page(NamedTuple):
+    version: int
+    offset: int
+    expires_ms: int
+
+
+@dataclass(frozen=True)
+class _Call:
+    """`names` are those in the URL, in lower case; `given` are the arguments in the query and the body."""
+
+    request: Request
+    names: dict[str, str]
+    given: Json
+
+    def purpose(self, kind: type) -> str:
+        """What is sealed for one table is good for no other."""
+        return f"{kind.__name__} {_TABLE.format(**self.names)}"
+
+
+class SharingApi:
+    """The requests of recipients on one node."""
+
+    def __init__(self, registry: Registry) -> None:
+        self._registry = registry
+        self._catalog = registry.catalog
+
+    async def handle(self, request: Request) -> Answer:
+        """Answer a request for a URL with /v1/ in it. Errors have the protocol's format."""
+        try:
+            return await self._answer(request)
+        except AmberioError as error:
+            request.error_code = error.code
+            text = "the provider may no longer read this table" if isinstance(error, AccessDenied) else str(error)
+            return json_answer(error.status, {"errorCode": _CODES.get(error.status, "INTERNAL_ERROR"), "message": text})
+
+    async def _answer(self, request: Request) -> Answer:
+        name, names = _route(request)
+        request.operation = f"sharing_{name}"
+        call = _Call(request, names, dict(arguments.query_arguments(request.query)))
+        if name == "file":
+            return await self._file(call)
+        text = (request.header(b"authorization") or "").partition(" ")[2].strip()
+        recipient, token = await self._admit(request, text.partition(".")[0], digest_of(text))
+        if name in _QUESTIONS:
+            call.given.update(decode_body(await read_body(request, BODY_BYTES_MAX), Json))
+            return await self._ask(call, name, recipient, token)
+        if name == "list_shares":
+            shares = [await self._registry.granted(recipient, each) for each in recipient.shares]
+            return _page(call, {each.name: {"name": each.name, "id": each.id} for each in shares if each})
+        return _contents(call, name, await self._share(call, recipient))
+
+    async def _admit(self, request: Request, name: str, digest: str) -> tuple[Recipient, Token]:
+        """The identity serves the audit log, and has no rights."""
+        recipient, token = await self._registry.admit(name, digest, request.source_ip)
+        label = f"recipient/{recipient.name}"
+        request.signed_by(Identity(label, label, issued=Principal("", label, frozenset(), {}, ())))
+        return recipient, token
+
+    async def _share(self, call: _Call, recipient: Recipient) -> Share:
+        if (share := await self._registry.granted(recipient, call.names["share"])) is None:
+            raise NeverWritten(f"there is no share {call.names['share'][:100]!r} for this recipient")
+        return share
+
+    async def _table(self, call: _Call, recipient: Recipient) -> SharedTable:
+        share, key = await self._share(call, recipient), "{schema}.{table}".format(**call.names)
+        if key not in share.tables:
+            raise NeverWritten(f"{share.name} has no table {key[:200]!r}")
+        return share.tables[key]
+
+    async def _ask(self, call: _Call, name: str, recipient: Recipient, token: Token) -> Answer:
+        table = await self._table(call, recipient)
+        with refusing("The query is not valid"):
+            asked = msgspec.convert(call.given, Query, strict=False)
+        if asked.needs_history and not table.has_history:
+            raise Forbidden("the table is shared without its history; ask for its latest version")
+        files, location = await self._registry.open(table, call.request)
+        metadata, io = decode(await files.at(location).read(location)) if location else None, BucketIO(files)
+        expires_ms = min(token.expires_ms, self._catalog.clock.now_ms() + URL_LIFETIME_MS)
+        page = self._open(call, "pageToken", _Page)[:2] if call.given.get("pageToken") else (None, 0)
+
+        def url_of(file: str) -> str:
+            files.require("s3:GetObject", file)
+            ticket = io.wait(self._seal(call, _Ticket(recipient.name, token.digest, file, expires_ms)))
+            start = origin_of(call.request) + call.request.path.rpartition("/")[0]
+            return f"{start}/files/{digest_of(file)[:32]}.parquet?{TICKET}={quote(ticket, safe='')}"
+
+        def token_of(version: int, offset: int) -> str:
+            return io.wait(self._seal(call, _Page(version, offset, self._page_end_ms(call, expires_ms))))
+
+        def answer() -> Answer:
+            with refusing("Cannot read the table"):
+                history = DeltaLog(io) if metadata is None else IcebergLog(Table(metadata, io))
+                return _QUESTIONS[name](
+                    Question(history, asked, _capabilities(call), url_of, token_of, expires_ms, *page)
+                )
+
+        return await self._catalog.in_thread(answer)
+
+    def _page_end_ms(self, call: _Call, expires_ms: int) -> int:
+        """Paging does not keep an old version readable for ever."""
+        return self._open(call, "pageToken", _Page).expires_ms if call.given.get("pageToken") else expires_ms
+
+    async def _file(self, call: _Call) -> Answer:
+        request, ticket = call.request, self._open(call, TICKET, _Ticket)
+        recipient, _ = await self._admit(request, ticket.recipient, ticket.digest)
+        files, _ = await self._registry.open(await self._table(call, recipient), request)
+        head, content = await files.open(ticket.location)
+        if (wanted := byte_range(request.header(b"range"), head.size_bytes)) == "unsatisfiable":
+            raise RangeNotSatisfiable(f"the file has {head.size_bytes} bytes")
+        start, end = wanted or (0, head.size_bytes)
+        headers = {"Content-Type": "application/octet-stream", "Accept-Ranges": "bytes", "ETag": f'"{head.etag}"'}
+        headers["Last-Modified"] = formatdate(head.updated_at_ms // 1000, usegmt=True)
+        if wanted:
+            headers["Content-Range"] = f"bytes {start}-{end - 1}/{head.size_bytes}"
+        is_read = request.method == "GET"
+        self._catalog.metrics.shared_bytes += (end - start) * is_read
+        return Answer(
+            206 if wanted else 200, tuple(headers.items()), content.pieces(start, end) if is_read else b"", end - start
+        )
+
+    async def _seal(self, call: _Call, value: _Ticket | _Page) -> str:
+        return await self._catalog.directory.keys.seal(msgspec.msgpack.encode(value), call.purpose(type(value)))
+
+    def _open(self, call: _Call, argument: str, kind: type[T]) -> T:
+        try:
+            content = self._catalog.directory.keys.open(str(call.given.get(argument)), call.purpose(kind))
+        except BadSeal:
+            raise Forbidden(f"{argument} is not one that was given for this table") from None
+        if (value := msgspec.msgpack.decode(content, type=kind)).expires_ms <= self._catalog.clock.now_ms():
+            raise Forbidden(f"{argument} has expired; query the table again")
+        return value
+
+
+def _route(request: Request) -> tuple[str, dict[str, str]]:
+    path = request.path.partition("/v1/")[2].split("/")
+    for method, url, name in ROUTES:
+        if method == request.method and (segments := matched(url, path)) is not None:
+            return name, {variable: unquote(value).lower() for variable, value in segments.items()}
+    raise NoSuchRoute(f"Delta Sharing has no {request.method} {request.path[:200]}")
+
+
+def _capabilities(call: _Call) -> dict[str, list[str]]:
+    pairs = (call.request.header(CAPABILITIES.encode()) or "").lower().replace(" ", "").split(";")
+    return {name: values.split(",") for name, _, values in (pair.partition("=") for pair in pairs)}
+
+
+def _contents(call: _Call, name: str, share: Share) -> Answer:
+    if name == "get_share":
+        return json_answer(200, {"share": {"name": share.name, "id": share.id}})
+    if name == "list_schemas":
+        return _page(call, {each.schema: {"name": each.schema, "share": share.name} for each in share.tables.values()})
+    tables = {
+        key: {"name": each.name, "schema": each.schema, "share": share.name, "shareId": share.id}
+        for key, each in share.tables.items()
+        if call.names.get("schema", each.schema) == each.schema
+    }
+    if not tables and "schema" in call.names:
+        raise NeverWritten(f"{share.name} has no schema {call.names['schema'][:100]!r}")
+    return _page(call, tables)
+
+
+def _page(call: _Call, items: dict[str, dict[str, str]]) -> Answer:
+    """A page's token is the key of its first item."""
+    size = call.given.get("maxResults", str(PAGE_MAX))
+    if not size.isdecimal() or len(size) > 10:
+        raise CatalogError(f"maxResults is {size[:20]!r}; use a number")
+    keys, count = sorted(key for key in items if key >= call.given.get("pageToken", "")), min(int(size), PAGE_MAX)
+    more = {"nextPageToken": keys[count]} if len(keys) > count else {}
+    return json_answer(200, {"items": [items[key] for key in keys[:count]], **more})

@@ -1,0 +1,1 @@
+"""The commands for tables and for Delta Sharing."""

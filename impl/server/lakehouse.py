@@ -1,0 +1,71 @@
+"""Wires the Iceberg catalog and Delta Sharing. Their APIs need an extra, and are imported at their first request."""
+
+import asyncio
+from collections.abc import Callable, Iterable
+from functools import partial
+
+from prometheus_client import Metric
+
+from impl.access.auth import Verifier
+from impl.api.admin.sharing import SharingAdmin
+from impl.api.http.exchange import METHODS, Answer, Handler, Operation, Request
+from impl.api.http.routes import Route
+from impl.api.iceberg import upkeep
+from impl.api.iceberg.catalog.files import Objects
+from impl.api.iceberg.catalog.warehouse import Catalog
+from impl.api.iceberg.errors import NotInstalled, error_answer
+from impl.api.sharing.registry import Registry
+from impl.background import BackgroundTask, every
+from impl.config.settings import Settings
+
+
+class Lakehouse:
+    """The routes, the section of the admin API and the background task. Both APIs check access themselves."""
+
+    def __init__(self, objects: Objects, verifier: Verifier, settings: Settings) -> None:
+        assert verifier.directory is not None
+        self._verifier = verifier
+        self._catalog = catalog = Catalog(objects, verifier.directory, settings.s3.region, settings.native.anonymous)
+        self._registry = Registry(catalog)
+        self.admin = SharingAdmin(self._registry)
+        rest = every(catalog.clock, upkeep.EVERY_S)
+        self.tasks = (BackgroundTask("tables", partial(upkeep.look, catalog), rest, rests_first=True),)
+        self.routes = (
+            _route("iceberg", "iceberg_other", self._iceberg),
+            _route("delta-sharing", "sharing_other", self._sharing),
+        )
+
+    def collect(self) -> Iterable[Metric]:
+        """The metrics."""
+        return self._catalog.metrics.collect()
+
+    async def close(self) -> None:
+        """End the background task."""
+        await self.tasks[0].close()
+
+    def _iceberg(self) -> Handler:
+        from impl.api.iceberg.api import IcebergApi
+
+        return IcebergApi(self._catalog, self._verifier).handle
+
+    def _sharing(self) -> Handler:
+        from impl.api.sharing.api import SharingApi
+
+        return SharingApi(self._registry).handle
+
+
+def _route(start: str, name: str, load: Callable[[], Handler]) -> Route:
+    loaded: Handler | None = None
+    loading = asyncio.Lock()
+
+    async def handle(request: Request) -> Answer:
+        nonlocal loaded
+        async with loading:
+            try:
+                if loaded is None:
+                    loaded = await asyncio.to_thread(load)
+            except ImportError as error:
+                return error_answer(NotInstalled(f"{error} on this server: pip install 'amberio[iceberg]'"))
+        return await loaded(request)
+
+    return Route(f"(?:/_)?/{start}/v1/.*", dict.fromkeys(METHODS, Operation(name, handle)))

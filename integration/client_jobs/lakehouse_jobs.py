@@ -1,0 +1,202 @@
+"""Jobs for the clients of the catalog and of Delta Sharing. None is given a key for S3, except deltalake.
+
+The keys are those of `ClosedNodes`; alice owns the warehouse `lake`.
+"""
+
+import json
+import multiprocessing
+import time
+from contextlib import suppress
+from functools import partial
+from importlib.resources import files
+from itertools import product
+from pathlib import Path
+from typing import Any
+
+import pyarrow as pa
+from job import answer
+from pyiceberg.catalog import Catalog, load_catalog
+from pyiceberg.exceptions import CommitStateUnknownException, ServiceUnavailableError
+from pyiceberg.transforms import BucketTransform
+from pyiceberg.types import LongType
+
+WAYS = {
+    "vended": {},
+    "planned": {"scan-planning-mode": "server"},
+    "signed": {"header.X-Iceberg-Access-Delegation": "remote-signing"},
+}
+
+
+def catalog(url: str, who: str = "alice", **more: str) -> Catalog:
+    key, uri = f"AKIA{who.upper()}", f"{url}/iceberg"
+    oauth = {"credential": f"{key}:{key}-secret", "oauth2-server-uri": f"{uri}/v1/oauth/tokens"}
+    return load_catalog("test", uri=uri, warehouse="lake", **oauth, **more)
+
+
+def rows(*ids: int, email: str = "@secret") -> pa.Table:
+    return pa.Table.from_pylist([{"id": n, "region": "EU" if n % 2 else "U S", "email": f"{n}{email}"} for n in ids])
+
+
+def ids(found: Any) -> list[int]:
+    return sorted(pa.table(found)["id"].to_pylist())
+
+
+def fill(url: str, names: list[str]) -> None:
+    """Iceberg tables and a Delta table, by region. Versions 1 to 3 add two rows each, and 4 deletes row 1."""
+    from deltalake import DeltaTable, write_deltalake
+
+    (lake := catalog(url)).create_namespace("db")
+    for name in names:
+        with lake.create_table_transaction(f"db.{name}", rows(0).schema) as staged:
+            staged.update_spec().add_identity("region").commit()
+            for first in (1, 3, 5):
+                staged.append(rows(first, first + 1))
+        lake.load_table(f"db.{name}").delete("id = 1")
+    lake.load_table("db.renamed").update_schema().rename_column("email", "mail").commit()
+    options = {"endpoint_url": url, "allow_http": "true", "region": "us-east-1"}
+    options |= {"access_key_id": "AKIAALICE", "secret_access_key": "AKIAALICE-secret"}
+    feed = {"delta.enableChangeDataFeed": "true"}
+    delta = DeltaTable.create(
+        "s3://lake/delta", rows(0).schema, partition_by="region", configuration=feed, storage_options=options
+    )
+    for first in (1, 3, 5):
+        write_deltalake(delta, rows(first, first + 1), mode="append")
+    delta.create_checkpoint()
+    delta.delete("id = 1")
+
+
+def evolve(url: str) -> dict[str, Any]:
+    """What pyiceberg can do to a table, signed by SigV4; and what others then read."""
+    import polars
+
+    sigv4 = {"rest.sigv4-enabled": "true", "rest.signing-region": "us-east-1"}
+    sigv4 |= {"client.access-key-id": "AKIAALICE", "client.secret-access-key": "AKIAALICE-secret"}
+    lake, name = load_catalog("test", uri=f"{url}/iceberg", warehouse="lake", **sigv4), ("a b", "ü", "t")
+    lake.create_namespace(name[:2])
+    table = lake.create_table(name, rows(0).schema)
+    table.append(rows(1, 2, 3))
+    first = table.current_snapshot().snapshot_id
+    table.manage_snapshots().create_branch(first, "audit").commit()
+    table.append(rows(9), branch="audit")
+    table.overwrite(rows(4), "id = 1")
+    table.upsert(rows(3, 5, email="@new"), ["id"])
+    table.delete("id = 2")
+    table.update_schema().add_column("price", LongType()).commit()
+    table.update_spec().add_field("id", BucketTransform(2)).commit()
+    table.append(rows(6))
+    return {
+        "emails": sorted(lake.load_table(name).scan().to_arrow()["email"].to_pylist()),
+        "first": ids(table.scan(snapshot_id=first).to_arrow()),
+        "branch": ids(table.scan().use_ref("audit").to_arrow()),
+        "polars": ids(polars.scan_iceberg(lake.load_table("db.orders")).collect().to_arrow()),
+    }
+
+
+def duck(url: str, statements: list[str]) -> list[Any]:
+    """The result of the last statement."""
+    import duckdb
+
+    database = duckdb.connect()
+    for name in ("httpfs", "avro", "iceberg"):
+        database.load_extension(str(next(Path(str(files(f"duckdb_extension_{name}"))).rglob("*.duckdb_extension"))))
+    database.sql(
+        f"ATTACH 'lake' AS lake (TYPE iceberg, ENDPOINT '{url}/iceberg', CLIENT_ID 'AKIAALICE', "
+        "CLIENT_SECRET 'AKIAALICE-secret')"
+    )
+    return [database.execute(statement).fetchall() for statement in statements][-1]
+
+
+def read(url: str, name: str, who: str, others: list[str]) -> dict[str, Any]:
+    """For each way of access: the rows, which of these other locations it can read, and whether it can write."""
+    seen = {}
+    for way, properties in WAYS.items():
+        table, reached = catalog(url, who, **properties).load_table(name), []
+        for location in others:
+            with suppress(Exception), table.io.new_input(location).open() as file:
+                reached.append(file.read() and location)
+        with suppress(Exception):
+            with table.io.new_output(f"{table.location()}/data/{way}").create(overwrite=True) as file:
+                file.write(b"x")
+            reached.append("write")
+        seen[way] = [table.scan("id > 0").to_arrow().sort_by("id").to_pydict(), reached]
+    return seen
+
+
+def race(urls: list[str], turns: int) -> None:
+    """A process for each URL appends rows. A commit without an answer is sent again, unchanged, to the first node."""
+    import pyarrow.dataset  # noqa: F401 - once for all processes
+    import pyiceberg.catalog.rest
+    import pyiceberg.io.pyarrow  # noqa: F401
+
+    processes = [
+        multiprocessing.get_context("fork").Process(target=_append, args=(urls, at, turns)) for at in range(len(urls))
+    ]
+    for process in processes:
+        process.start()
+    for process in processes:
+        process.join()
+    assert [process.exitcode for process in processes] == [0] * len(urls)
+
+
+def _append(urls: list[str], writer: int, turns: int) -> None:
+    lake = catalog(urls[0])
+    table, commit, lake.uri = lake.load_table("db.race"), lake.commit_table, f"{urls[writer]}/iceberg"
+
+    def insisting(*arguments: Any) -> Any:
+        for _ in range(60):
+            with suppress(OSError, CommitStateUnknownException, ServiceUnavailableError):
+                return commit(*arguments)
+            lake.uri = f"{urls[0]}/iceberg"
+            time.sleep(0.5)
+        raise TimeoutError
+
+    lake.commit_table = insisting
+    for turn in range(turns):
+        table.append(pa.table({"n": [writer * turns + turn]}))
+
+
+def time_commits(url: str, database: str, commits: int) -> dict[str, list[float]]:
+    """The seconds that commits take, here and in pyiceberg's SQL catalog, in turns."""
+    s3 = {"s3.endpoint": url, "s3.access-key-id": "AKIAALICE", "s3.secret-access-key": "AKIAALICE-secret"}
+    sql = load_catalog("sql", type="sql", uri=database, warehouse="s3://lake/sql", **s3, **{"s3.region": "us-east-1"})
+    sql.create_namespace("db")
+    tables = {
+        name: each.create_table("db.timed", rows(0).schema)
+        for name, each in (("Amberio", catalog(url)), ("PostgreSQL", sql))
+    }
+    times: dict[str, list[float]] = {name: [] for name in tables}
+    for turn, name in product(range(commits), tables):
+        began_s = time.perf_counter()
+        tables[name].transaction().set_properties(turn=str(turn)).commit_transaction()
+        times[name].append(time.perf_counter() - began_s)
+    return times
+
+
+def receive(profile: dict[str, Any], names: list[str]) -> dict[str, Any]:
+    """What the official client reads of shared tables, in both response formats."""
+    import delta_sharing
+
+    Path("profile").write_text(json.dumps(profile))
+    client = delta_sharing.SharingClient("profile")
+    one_by_one = client._rest_client.list_all_tables
+    client._rest_client.list_all_tables = lambda **given: one_by_one(max_results=1, **given)
+    seen: dict[str, Any] = {"tables": [each.name for each in client.list_all_tables()]}
+    sides = [{"op": "column", "name": "id", "valueType": "long"}, {"op": "literal", "value": "4", "valueType": "long"}]
+    for name, is_delta in product(names, (False, True)):
+        url = f"profile#partners.db.{name}"
+        load = partial(delta_sharing.load_as_pandas, url, use_delta_format=is_delta or None)
+        changes = delta_sharing.load_table_changes_as_pandas(url, starting_version=3, use_delta_format=is_delta)
+        seen[f"{name} {is_delta}"] = {
+            "rows": load().sort_values("id").to_dict("list"),
+            "version": delta_sharing.get_table_version(url),
+            "first": ids(load(version=1)),
+            "by time": ids(load(timestamp="2999-01-01T00:00:00Z")),
+            "limited": len(load(limit=2)),
+            "hinted": ids(load(jsonPredicateHints=json.dumps({"op": "greaterThan", "children": sides}))),
+            "changes": sorted(changes[["_commit_version", "_change_type", "id"]].values.tolist()),
+        }
+    return seen
+
+
+if __name__ == "__main__":
+    answer({job.__name__: job for job in (fill, evolve, duck, read, race, time_commits, receive)})
