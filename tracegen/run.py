@@ -32,6 +32,7 @@ from tracegen.systems.amberio.archive.judge import Keys
 from tracegen.systems.amberio.archive.witness import accusations, archive_events, settled_early
 from tracegen.systems.amberio.convergence import Held, await_convergence
 from tracegen.systems.amberio.discarded import discarded
+from tracegen.systems.amberio.drills.drill import Drill
 from tracegen.systems.amberio.probes import coordinator_of
 from tracegen.systems.amberio.tombstone_ages import forgotten_early
 from tracegen.systems.amberio.workload.alive import await_answers, write_everywhere
@@ -143,6 +144,7 @@ class _Run:
             seed, scenario.key_prefix, scenario.keys, scenario.workload, cluster, recorder, api_of(scenario)
         )
         self._revocations = Revocations(self._shared)
+        self._drill: Drill | None = None
         self._problems: list[str] = []
         self._seconds: dict[str, float] = {}
         self._striking: dict[str, str] = {}
@@ -158,6 +160,13 @@ class _Run:
             if self._scenario.workload.versioning != "off":
                 await write_first(self._shared, self._scenario.archive)
             await self._shared.api.begin_load(self._cluster)
+            if self._scenario.cluster.drill == "catalog":
+                from tracegen.systems.amberio.drills.catalog import CatalogDrill  # late: it needs an extra
+
+                self._drill = CatalogDrill(
+                    self._cluster, str(self._seed), lambda: self._recorder.clock.now_us() // 1000
+                )
+                await self._drill.begin()
 
     async def load_and_break(self) -> None:
         """Load the cluster while faults are injected. Returns when both are over and every fault is healed."""
@@ -172,6 +181,8 @@ class _Run:
                 raise group.exceptions[0] from None
             finally:
                 ticking.cancel()
+        if self._drill is not None:
+            self._problems += await self._drill.end()
         # only now are all operations recorded that were in progress during a fault
         self.injections = [self._with_overlap(strike.result()) for strike in strikes]
         if patience_s := self._scenario.workload.patience_s:

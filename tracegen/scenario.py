@@ -54,7 +54,7 @@ NEMESES: Final = (
 )
 LOSES_COPIES: Final = frozenset(("bit_rot", "bad_sectors", "disk_lost", "rotten_rows"))
 """Faults that destroy a node's copies: if two of them hit different nodes, there may be no other copy."""
-DRILLS: Final = ("failure_detector", "object_lock", "lifecycle", "deliveries", "roles")
+DRILLS: Final = ("failure_detector", "object_lock", "lifecycle", "deliveries", "roles", "catalog")
 SYMBOLIC_TARGETS: Final = ("random", "next", "minority", "coordinator", "all")
 NODES_MAX: Final = 9
 DISKS_MAX: Final = 4
@@ -83,7 +83,7 @@ class ClusterShape:
       clients send and take bodies slowly, or hang up midway. Only in the simulator.
     - `racks`: the nodes are dealt to this many racks in turn; 0: each has its own.
     - `drill`: "failure_detector" ends a simulated run of three or more nodes with `backend/sim/detector_drill.py`.
-      The other DRILLS test roles and the rules of buckets beside a load of S3 clients (`systems/amberio/drills`).
+      The other DRILLS test roles, tables and bucket rules beside a load of S3 clients (`systems/amberio/drills`).
     - `apis`: with "mixed", the nodes also serve gRPC, and S3 clients use all three APIs. Not in the simulator.
       With "iam", keys are granted and revoked beside the load (`workload/revocations.py`). Not in containers.
     """

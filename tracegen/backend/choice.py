@@ -47,7 +47,12 @@ def _lacking(backend: str, scenario: Scenario) -> list[str]:
         faults.append("gRPC")
     if scenario.cluster.apis == "iam" and backend == "docker":
         faults.append("access keys")
-    simulated = {"small limits": scenario.cluster.limits == "small", "a drill": scenario.cluster.drill != "none"}
+    if scenario.cluster.drill == "catalog" and backend == "docker":
+        faults.append("the Iceberg catalog")  # the image has no extras
+    simulated = {
+        "small limits": scenario.cluster.limits == "small",
+        "a drill": scenario.cluster.drill not in ("none", "catalog"),
+    }
     return [*faults, *(what for what, is_used in simulated.items() if is_used and backend != "sim")]
 
 

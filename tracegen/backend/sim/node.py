@@ -5,6 +5,7 @@ import contextvars
 import functools
 import math
 import random
+import re
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping, MutableMapping, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -20,6 +21,7 @@ from impl.api.encryption.service import Encryption
 from impl.api.http.exchange import Answer, Operation, Request, answer_to
 from impl.api.http.routes import HotRoutes, Route
 from impl.api.iam.api import IamApi
+from impl.api.iceberg.catalog.files import Objects
 from impl.api.native import NativeApi
 from impl.api.s3.api import S3Api
 from impl.api.s3.jobs.courier import Courier
@@ -37,6 +39,7 @@ from impl.node.life.birth import Uninitialised
 from impl.node.life.opening import Doors
 from impl.node.life.running import Running
 from impl.node.life.start import start_node
+from impl.server.lakehouse import Lakehouse
 from impl.storage.uses import Part
 from tracegen.backend.sim.audit import digests_in
 from tracegen.backend.sim.disks import SimDisks
@@ -235,6 +238,10 @@ class SimNode:
         )
         of_archive = ArchiveApi(running.node, running.tiering).routes() if running.tiering is not None else ()
         now.all_routes = (*now.api.routes(), *of_archive, *s3.routes())
+        lakehouse = Lakehouse(
+            Objects(now.api.writers, encryption, s3.bucket_guard, self._random), verifier, self._settings
+        )
+        now.all_routes += lakehouse.routes
         now.routes = HotRoutes(now.all_routes)
         self._network.listen(self.name, running.rpc, now.context)
         now.context.run(running.serve_buckets, s3.adopt_bucket, s3.end_uploads)
@@ -476,7 +483,7 @@ class SimNode:
         found = now.routes(request)
         if found is None:
             for route in now.all_routes:
-                if route.pattern == request.path and request.method in route.operations:
+                if re.fullmatch(route.pattern, request.path) and request.method in route.operations:
                     return route.operations[request.method]
             raise AssertionError(f"no route for {request.method} {request.path}")
         return found

@@ -61,11 +61,14 @@ class Drill(ABC):
             await asyncio.sleep(1)
         return [f"after {PATIENCE_S} s of rest, {line}" for line in await self.outstanding()][:FINDINGS_MAX]
 
-    async def ask(self, method: str, target: str, body: str = "", headers: Mapping[str, str] | None = None) -> Answer:
+    async def ask(
+        self, method: str, target: str, body: str | bytes = "", headers: Mapping[str, str] | None = None
+    ) -> Answer:
         """The answer, or NO_ANSWER."""
+        content = body.encode() if isinstance(body, str) else body
         try:
             with closing(self._cluster.connection(self.chance.choice(self._cluster.nodes))) as connection:
-                return await connection.request(method, target, [*(headers or {}).items()], body.encode(), DEADLINE_S)
+                return await connection.request(method, target, [*(headers or {}).items()], content, DEADLINE_S)
         except (Lost, NotSent):
             return NO_ANSWER
 
