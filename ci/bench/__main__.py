@@ -10,6 +10,7 @@ BENCHMARKS = (
     "server",
     "memory",
     "iam",
+    "catalog",
     "encryption",
     "grpc_and_spans",
     "simulator",

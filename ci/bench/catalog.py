@@ -1,0 +1,120 @@
+"""The Iceberg catalog on one node: commits beside PostgreSQL's, many appenders, many tables, many snapshots."""
+
+import json
+import os
+import shutil
+import statistics
+import subprocess
+import tempfile
+import time
+from collections import Counter
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from integration.closed_nodes import ClosedNodes
+from integration.cluster import Reply, running
+from integration.test_engines import engine
+from tracegen.systems.amberio.drills import appends
+
+TABLES = int(os.environ.get("BENCH_TABLES", "10000"))
+SNAPSHOTS = 10_000
+COMMITS = 100
+DB = "/iceberg/v1/lake/namespaces/db"
+
+
+class _Node(ClosedNodes):
+    def send(self, method: str, target: str, body: object = b"") -> Reply:
+        return self.ask_as("alice", method, target, body if isinstance(body, bytes) else json.dumps(body).encode())
+
+    def create(self, name: str, properties: dict[str, str]) -> Any:
+        return self.send(
+            "POST", f"{DB}/tables", {"name": name, "schema": appends.SCHEMA, "properties": properties}
+        ).json
+
+    @contextmanager
+    def measuring(self, what: str) -> Iterator[None]:
+        clock = ~self.pid("n1") << 3 | 2  # Linux's CPU clock of that process
+        began_s = time.clock_gettime(clock)
+        yield
+        print(f"{what}: {(time.clock_gettime(clock) - began_s) * 1000:.0f} ms of the node's CPU time")
+
+
+def main() -> None:
+    """Print the figures."""
+    with tempfile.TemporaryDirectory() as directory, running(node := _Node(Path(directory), 1)):
+        node.send("PUT", "/lake")
+        node.send("POST", DB.removesuffix("/db"), {"namespace": ["db"]})
+        for writers in (32, 100, 128):
+            for properties in ({}, appends.REBASING):
+                _race(node, writers, properties)
+        _long_history(node)
+        _beside_postgresql(node)
+        _many_tables(node)
+
+
+def _race(node: _Node, writers: int, properties: dict[str, str]) -> None:
+    """All start from the same snapshot, and commit at once."""
+    name = f"{writers}-{'rebased' if properties else 'plain'}"
+    metadata = node.create(name, properties)["metadata"]
+    made = [appends.append(metadata, [], number + 1, 1) for number in range(writers)]
+    for path, content in (file for each in made for file in each.files.items()):
+        node.send("PUT", path, content)
+    with node.measuring(f"appenders, {name}"), ThreadPoolExecutor(writers) as pool:
+        statuses = Counter(pool.map(lambda each: node.send("POST", f"{DB}/tables/{name}", each.commit).status, made))
+    print(f"  answers: {dict(statuses)}")
+
+
+def _long_history(node: _Node) -> None:
+    metadata = node.create("short", {})["metadata"]
+    first = appends.append(metadata, [], 1, 1).commit["updates"][0]["snapshot"]
+    numbers = range(1, SNAPSHOTS + 1)
+    metadata["snapshots"] = [
+        first | {"snapshot-id": n, "parent-snapshot-id": n - 1, "sequence-number": n} for n in numbers
+    ]
+    metadata |= {"current-snapshot-id": SNAPSHOTS, "last-sequence-number": SNAPSHOTS}
+    node.send("PUT", "/lake/long.json", metadata)
+    node.send("POST", f"{DB}/register", {"name": "long", "metadata-location": "s3://lake/long.json"})
+    with node.measuring(f"a commit to {SNAPSHOTS:,} snapshots"):
+        assert node.send("POST", f"{DB}/tables/long", appends.append(metadata, [], 2**40, 2).commit).status == 200
+    with node.measuring("loading them"):
+        assert len(node.send("GET", f"{DB}/tables/long").json["metadata"]["snapshots"]) > SNAPSHOTS
+
+
+def _many_tables(node: _Node) -> None:
+    with node.measuring(f"creating {TABLES:,} tables"):
+        for number in range(TABLES):
+            node.create(f"t{number}", {})
+    token, count = "", 0
+    with node.measuring("listing them in pages of 1,000"):
+        while token is not None:
+            page = node.send("GET", f"{DB}/tables?pageToken={token}").json
+            token, count = page["next-page-token"], count + len(page["identifiers"])
+    assert count >= TABLES
+
+
+def _beside_postgresql(node: _Node) -> None:
+    """Both catalogs keep their metadata in the node's bucket, and take turns."""
+    if not (programs := max(Path("/usr/lib/postgresql").glob("*/bin"), default=None)):
+        print("not compared with PostgreSQL: Debian's package postgresql is not installed")
+        return
+    user = "postgres" if os.getuid() == 0 else None  # it refuses to run as root
+    with tempfile.TemporaryDirectory() as home:
+        shutil.chown(home, user or os.getuid())
+
+        def control(*arguments: str) -> None:
+            command = [str(programs / "pg_ctl"), "--silent", "--pgdata=data", "--log=log", *arguments]
+            subprocess.run(command, user=user, cwd=home, check=True, timeout=120)
+
+        control("init", "-o", "--username=postgres --auth=trust --no-locale --no-sync")
+        control("start", "-o", f"-h '' -k {home}")
+        try:
+            url, database = f"http://127.0.0.1:{node.ports['n1']}", f"postgresql+psycopg2://postgres@/?host={home}"
+            times = engine("lakehouse.time_commits", "lakehouse", url=url, database=database, commits=COMMITS)
+        finally:
+            control("stop")
+    for name, times_s in times.items():
+        cuts = statistics.quantiles(times_s, n=100, method="inclusive")
+        print(f"a commit by pyiceberg, {name}: p50 {cuts[49] * 1000:.1f} ms, p99 {cuts[98] * 1000:.1f} ms")
