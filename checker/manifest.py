@@ -267,6 +267,7 @@ class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     trace_module: str | None = None
     spec: Spec | None = None
     split_by: str | None = None
+    extends: str | None = None
     modules: str = "."
     libraries: tuple[str, ...] = ()
     log: Log | None = None
@@ -300,17 +301,32 @@ def find() -> Path:
     raise CannotCheck("there is no manifest in ./spec; name one with --manifest")
 
 
+def _tree(path: Path) -> dict[str, object]:
+    try:
+        return tomllib.loads(path.read_text(encoding="utf-8"))
+    except OSError as error:
+        raise CannotCheck(f"{path}: cannot be read ({error.strerror}); name a manifest with --manifest") from error
+    except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
+        raise CannotCheck(f"{path}: is not TOML: {error}") from error
+
+
+def _merged(base: Mapping[str, object], own: Mapping[str, object]) -> dict[str, object]:
+    """Tables are merged key by key; any other value replaces that of `base`."""
+    merged = dict(base)
+    for key, value in own.items():
+        before = base.get(key)
+        merged[key] = _merged(before, value) if isinstance(before, dict) and isinstance(value, dict) else value
+    return merged
+
+
 def read(path: Path, libraries: Sequence[Path] = ()) -> Manifest:
     """Read and validate a manifest. `libraries` are searched before those that it names.
 
     Raises CannotCheck, with a line for each key that is wrong.
     """
-    try:
-        tree = tomllib.loads(path.read_text(encoding="utf-8"))
-    except OSError as error:
-        raise CannotCheck(f"{path}: cannot be read ({error.strerror}); name a manifest with --manifest") from error
-    except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
-        raise CannotCheck(f"{path}: is not TOML: {error}") from error
+    tree = _tree(path)
+    if isinstance(base := tree.get("extends"), str):
+        tree = _merged(_tree(path.parent / base), tree)
     _raise_any(path, _type_faults(tree))
     file = msgspec.convert(tree, _File)
     if (file.spec is None) == (file.trace_module is None):
