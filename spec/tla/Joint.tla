@@ -1,0 +1,30 @@
+-------------------------------- MODULE Joint -------------------------------
+(***************************************************************************)
+(* The quorums of a slot that may be moving.  A view is what one epoch     *)
+(* says of the slot: its replicas are `source`, and during a move also     *)
+(* `target`. Otherwise the two are the same.                               *)
+(*                                                                         *)
+(* Membership proves the protocol with these quorums, and MembershipTrace  *)
+(* holds real nodes to them.  The code is ReplicaSet of impl/model.py.     *)
+(***************************************************************************)
+EXTENDS Naturals, FiniteSets
+
+Side(replicas, writeQuorum) == [replicas |-> replicas, writeQuorum |-> writeQuorum]
+
+IsMoving(view) == view.source # view.target
+Holders(view) == view.source.replicas \cup view.target.replicas
+Gaining(view) == view.target.replicas \ view.source.replicas
+
+(* The sizes are those of Register. *)
+WriteSize(side) == side.writeQuorum
+ReadSize(side) ==
+    LET n == Cardinality(side.replicas)
+    IN  IF n > 1 /\ side.writeQuorum = n THEN 2 ELSE n - side.writeQuorum + 1
+BothSize(side) == IF WriteSize(side) > ReadSize(side) THEN WriteSize(side) ELSE ReadSize(side)
+
+(* A quorum of the source meets those of the epoch before, one of the target those of the next. *)
+IsQuorum(view, counted, Size(_)) ==
+    /\ counted \subseteq Holders(view)
+    /\ Cardinality(counted \cap view.source.replicas) >= Size(view.source)
+    /\ Cardinality(counted \cap view.target.replicas) >= Size(view.target)
+=============================================================================

@@ -1,0 +1,206 @@
+----------------------------- MODULE Membership -----------------------------
+(***************************************************************************)
+(* How one path's register moves from one replica set to the next, without *)
+(* a log, while coordinators of any earlier epoch go on.                   *)
+(*                                                                         *)
+(* The membership is a sequence of epochs.  A move begins with an epoch in *)
+(* which every quorum is one of both sets (Joint). The node that gains the *)
+(* slot fences a quorum of the source, so that earlier epochs can decide   *)
+(* nothing more, and has the head chosen again.  Then the move may finish, *)
+(* and the node that lost the slot drops it.                               *)
+(*                                                                         *)
+(* An attempt belongs to one epoch, and counts only replies given in it.   *)
+(* A link carries its sender's epoch ahead of all else, so a node is never *)
+(* behind a request, and it refuses those from earlier epochs.  A restart  *)
+(* takes it back to the epoch that it has recorded, so only that is a      *)
+(* variable here: a node may answer in any later one.                      *)
+(*                                                                         *)
+(* What this leaves out.  The register that holds the epochs: it is one of *)
+(* those described here, so by induction on the epoch it is linearizable,  *)
+(* and of two operators one comes first.  What a head means: here it is    *)
+(* the ballots whose writes it includes, and any may be a deletion.  Moves *)
+(* with several receivers, or none.  Claims, lost disks, parts and read    *)
+(* leases: simulated clusters cover those.                                 *)
+(*                                                                         *)
+(* The code: impl/protocol/membership.py, impl/cluster/epochs.py,          *)
+(* impl/node/moving.                                                       *)
+(***************************************************************************)
+EXTENDS Joint, Sequences
+
+CONSTANTS Node, Ballot, First   \* First is the side on which the slot begins
+
+VARIABLES
+    epochs,        \* the views so far
+    kept,          \* [Node -> epoch]  durable: the node answers in no earlier one
+    row,           \* [Node -> Row]    durable; without `exists`, it is the slot's floor
+    attempt,       \* [Ballot -> Attempt]
+    copy           \* how far the receiver has come in this move
+
+vars == <<epochs, kept, row, attempt, copy>>
+
+None == 0
+NoRow == [exists |-> FALSE, promised |-> None, accepted |-> None, head |-> <<>>]
+Unused == [epoch |-> None, isProposed |-> FALSE, nodes |-> {}, found |-> None, head |-> <<>>]
+NoCopy == [fenced |-> {}, isListed |-> FALSE, begun |-> {}]
+
+Now == Len(epochs)
+Last == epochs[Now]
+Stable(side) == [source |-> side, target |-> side]
+
+Init ==
+    /\ epochs = <<Stable(First)>>
+    /\ kept = [n \in Node |-> 1]
+    /\ row = [n \in Node |-> NoRow]
+    /\ attempt = [b \in Ballot |-> Unused]
+    /\ copy = NoCopy
+
+-----------------------------------------------------------------------------
+(* The register.  Several nodes may take a step at once, so that models can skip orders. *)
+
+Answers(nodes, e) == \A n \in nodes : n \in Holders(epochs[e]) /\ kept[n] <= e
+
+(* As Found of Register: by ballot, and among floors by the generations that were forgotten. *)
+Newest(rows) ==
+    CHOOSE r \in rows : \A other \in rows :
+        \/ other.accepted < r.accepted
+        \/ other.accepted = r.accepted /\ Len(other.head) <= Len(r.head)
+
+(* Nodes promise b in epoch e.  With a quorum, what was found is proposed, and one more write. *)
+Promise(nodes, b, e) ==
+    LET a == attempt[b]
+        before == [NoRow EXCEPT !.accepted = a.found, !.head = a.head]
+        found == Newest({before} \cup { row[n] : n \in nodes })
+    IN
+    /\ ~a.isProposed
+    /\ a.epoch \in {None, e}
+    /\ Answers(nodes, e)
+    /\ \A n \in nodes : b > row[n].promised
+    /\ row' = [n \in Node |->
+           IF n \in nodes THEN [row[n] EXCEPT !.exists = TRUE, !.promised = b] ELSE row[n]]
+    /\ attempt' = [attempt EXCEPT ![b] =
+           IF IsQuorum(epochs[e], a.nodes \cup nodes, ReadSize)
+           THEN [Unused EXCEPT !.epoch = e, !.isProposed = TRUE, !.head = Append(found.head, b)]
+           ELSE [a EXCEPT !.epoch = e, !.nodes = @ \cup nodes,
+                          !.found = found.accepted, !.head = found.head]]
+    /\ UNCHANGED <<epochs, kept, copy>>
+
+Accept(nodes, b) ==
+    /\ attempt[b].isProposed
+    /\ Answers(nodes, attempt[b].epoch)
+    /\ \A n \in nodes : b >= row[n].promised
+    /\ row' = [n \in Node |->
+           IF n \in nodes
+           THEN [exists |-> TRUE, promised |-> b, accepted |-> b, head |-> attempt[b].head]
+           ELSE row[n]]
+    /\ attempt' = [attempt EXCEPT ![b].nodes = @ \cup nodes]
+    /\ UNCHANGED <<epochs, kept, copy>>
+
+(* The client may have been answered. *)
+Chosen(b) ==
+    attempt[b].isProposed /\ IsQuorum(epochs[attempt[b].epoch], attempt[b].nodes, WriteSize)
+
+(* As in Healing, but only in an epoch without a move, which the node has recorded: in an *)
+(* earlier one, it would make a quorum with a node that still has what was deleted.       *)
+(* Nor may a move have begun since (spec/FOUND.md).  Nodes cannot know that.  So in the   *)
+(* code, an epoch without collection comes before each move, and a quorum records it.     *)
+Collect(n, e) ==
+    /\ e = Now
+    /\ ~IsMoving(epochs[e])
+    /\ Answers(Holders(epochs[e]) \cup {n}, e)
+    /\ row[n].accepted # None
+    /\ \A other \in Holders(epochs[e]) :
+           \/ row[other].accepted = row[n].accepted
+           \/ row[other].accepted = None /\ row[other].promised >= row[n].accepted
+    /\ row' = [row EXCEPT ![n].exists = FALSE, ![n].accepted = None]
+    /\ kept' = [kept EXCEPT ![n] = e]
+    /\ UNCHANGED <<epochs, attempt, copy>>
+
+-----------------------------------------------------------------------------
+(* A move. *)
+
+Receiver == CHOOSE n \in Gaining(Last) : TRUE
+Recorded(nodes) == [n \in Node |-> IF n \in nodes THEN Now ELSE kept[n]]
+
+(* One move at a time.  The receiver has nothing of the slot, and takes no late request: *)
+(* what it had may have been deleted and forgotten since.                                *)
+Begin(side) ==
+    LET view == [source |-> Last.target, target |-> side] IN
+    /\ ~IsMoving(Last)
+    /\ Cardinality(Gaining(view)) = 1
+    /\ \A n \in Gaining(view) : ~row[n].exists
+    /\ kept' = Recorded(Gaining(view))
+    /\ epochs' = Append(epochs, view)
+    /\ copy' = NoCopy
+    /\ UNCHANGED <<row, attempt>>
+
+(* Nodes of the source record the epoch, and then tell the receiver their floors, and whether *)
+(* they have a row.  A mere promise counts: a proposal may rest on it.  So does a row of the  *)
+(* receiver, to which floors do not apply.                                                    *)
+Fence(nodes) ==
+    LET floors == { row[n] : n \in { m \in nodes \cup {Receiver} : ~row[m].exists } }
+        promised == CHOOSE b \in { f.promised : f \in floors } : \A f \in floors : f.promised <= b
+        raised == [Newest(floors) EXCEPT !.promised = promised]
+    IN
+    /\ IsMoving(Last)
+    /\ nodes \subseteq Last.source.replicas \ copy.fenced
+    /\ kept' = Recorded(nodes \cup {Receiver})
+    /\ row' = [row EXCEPT ![Receiver] = IF @.exists THEN @ ELSE raised]
+    /\ copy' = [fenced   |-> copy.fenced \cup nodes,
+                isListed |-> copy.isListed \/ \E n \in nodes \cup {Receiver} : row[n].exists,
+                begun    |-> { b \in Ballot : attempt[b].epoch # None }]
+    /\ UNCHANGED <<epochs, attempt>>
+
+(* A round that began after the fence has a higher ballot than any proposal of an earlier epoch. *)
+HasReceived ==
+    /\ Cardinality(copy.fenced) >= BothSize(Last.source)
+    /\ copy.isListed => \E b \in Ballot \ copy.begun : Chosen(b) /\ Receiver \in attempt[b].nodes
+
+EndAt(side) ==
+    /\ IsMoving(Last)
+    /\ epochs' = Append(epochs, Stable(side))
+    /\ copy' = NoCopy
+    /\ UNCHANGED <<kept, row, attempt>>
+
+Finish == HasReceived /\ EndAt(Last.target)
+
+(* The source has been part of every quorum. *)
+Abandon == EndAt(Last.source)
+
+(* The only step that removes a copy.  The node has read the latest epoch by quorum. *)
+Drop(n) ==
+    /\ row[n].exists
+    /\ n \notin Holders(Last)
+    /\ kept' = Recorded({n})
+    /\ row' = [row EXCEPT ![n] = NoRow]
+    /\ UNCHANGED <<epochs, attempt, copy>>
+
+Majority(replicas) == Side(replicas, Cardinality(replicas) \div 2 + 1)
+
+Next ==
+    \/ \E nodes \in SUBSET Node \ {{}} :
+           \/ \E b \in Ballot : Accept(nodes, b) \/ \E e \in 1..Now : Promise(nodes, b, e)
+           \/ Fence(nodes)
+           \/ Begin(Majority(nodes))
+    \/ \E n \in Node : Drop(n) \/ \E e \in 1..Now : Collect(n, e)
+    \/ Finish
+    \/ Abandon
+
+Spec == Init /\ [][Next]_vars
+
+-----------------------------------------------------------------------------
+Includes(head, earlier) == Len(earlier) <= Len(head) /\ SubSeq(head, 1, Len(earlier)) = earlier
+
+(* Whatever their epochs, no proposal overwrites a chosen one unseen. *)
+AgreementAcrossEpochs ==
+    \A b, later \in Ballot : Chosen(b) /\ later > b /\ attempt[later].isProposed =>
+        Includes(attempt[later].head, attempt[b].head)
+
+(* Any quorum that still answers, in any epoch, finds every write that was acknowledged. *)
+EveryQuorumIsCurrent ==
+    \A b \in Ballot : Chosen(b) =>
+        \A e \in 1..Now : \A nodes \in SUBSET { n \in Node : Answers({n}, e) } :
+            IsQuorum(epochs[e], nodes, ReadSize) =>
+                Includes(Newest({ row[n] : n \in nodes }).head, attempt[b].head)
+
+THEOREM WritesSurviveMoves == Spec => [](AgreementAcrossEpochs /\ EveryQuorumIsCurrent)
+=============================================================================
