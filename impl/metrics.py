@@ -247,6 +247,11 @@ REJOIN_SLOTS_BEHIND: Final = Gauge(
     "amberio_rejoin_slots_behind", "Slots lost with a disk and not caught up yet; the node does not vote there."
 )
 REJOIN_PATHS: Final = Counter("amberio_rejoin_paths", "Paths taken over from other replicas after a lost disk.")
+MEMBERSHIP_EPOCH: Final = Gauge("amberio_membership_epoch", "The node's epoch; each change of membership raises it.")
+SLOTS_MOVING: Final = Gauge("amberio_slots_moving", "Slots that are moving to other replicas.")
+OBJECTS_SHORT: Final = Gauge(
+    "amberio_objects_short_of_copies", "Objects with too few verified copies in this node's last count of durability."
+)
 SCRUB_PASSES: Final = Counter("amberio_scrub_passes", "Finished scrubs of all parts of this node.")
 SCRUB_PLACE: Final = Gauge("amberio_scrub_place", "Slots that the present scrub of parts has finished.")
 SCRUB_PARTS: Final = Counter("amberio_scrub_parts", "Parts scrubbed: read and compared with their digest.")

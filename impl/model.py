@@ -5,6 +5,7 @@ terms are those of `spec/tla/Register.tla`.
 """
 
 import unicodedata
+from collections.abc import Callable, Container
 from typing import Final, Literal
 
 import msgspec
@@ -338,15 +339,20 @@ class Unshipped(msgspec.Struct, frozen=True):
 class ReplicaSet(msgspec.Struct, frozen=True):
     """The nodes that hold a slot, preferred coordinator first, and how many must answer.
 
-    Any `write_quorum` and any `read_quorum` of them share a node.
+    Any `write_quorum` and any `read_quorum` of them share a node. A slot that is moving has two `sides`, its source and
+    its target, and a quorum is one of both. The sizes are then those that are certain to suffice; `is_quorum` is exact.
     """
 
     nodes: tuple[str, ...]
     write_quorum: int
+    is_claimable: bool = True
+    sides: "tuple[ReplicaSet, ...]" = ()
 
     @property
     def read_quorum(self) -> int:
         """At least two nodes, if there are: a promise known to one alone would be lost with its disk."""
+        if self.sides:
+            return self.certain(lambda side: side.read_quorum)
         return max(self.overlapping(self.write_quorum), min(2, len(self.nodes)))
 
     def overlapping(self, quorum: int) -> int:
@@ -356,6 +362,37 @@ class ReplicaSet(msgspec.Struct, frozen=True):
     @property
     def preferred(self) -> str:
         return self.nodes[0]
+
+    @property
+    def source(self) -> "ReplicaSet":
+        """Where the slot is, or moves from."""
+        return self.sides[0] if self.sides else self
+
+    @property
+    def target(self) -> "ReplicaSet":
+        """Where the slot is, or moves to."""
+        return self.sides[1] if self.sides else self
+
+    def both_quorums(self) -> int:
+        """How many nodes are both a read and a write quorum."""
+        return max(self.write_quorum, self.read_quorum)
+
+    def is_quorum(self, nodes: Container[str], size: "QuorumSize" = both_quorums) -> bool:
+        """Do these nodes include a quorum of each side? (spec: IsQuorum of Joint.tla)"""
+        return all(sum(node in nodes for node in side.nodes) >= size(side) for side in self.sides or (self,))
+
+    def certain(self, size: "QuorumSize") -> int:
+        """How many of the nodes, whichever they are, include a quorum of each side."""
+        return max(size(side) + len(self.nodes) - len(side.nodes) for side in self.sides or (self,))
+
+
+QuorumSize = Callable[[ReplicaSet], int]
+
+
+def joint(source: ReplicaSet, target: ReplicaSet) -> ReplicaSet:
+    """The replica set of a slot while it moves."""
+    both = ReplicaSet(tuple(dict.fromkeys(source.nodes + target.nodes)), 0, is_claimable=False, sides=(source, target))
+    return msgspec.structs.replace(both, write_quorum=both.certain(lambda side: side.write_quorum))
 
 
 class PathError(ValueError):

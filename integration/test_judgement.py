@@ -372,7 +372,13 @@ def test_every_line_that_nodes_write_is_valid_by_the_schema_of_traces(honest: Pa
         if seen[event["event"]] <= OF_A_KIND_MAX:
             wrong += schema.faults(event)
     assert wrong[:10] == []
-    assert seen.keys() == {*MANIFEST.kinds, *MANIFEST.ignored} - OF_THE_ARCHIVE - OF_A_LOST_DISK - {"Guard", "Recall"}
+    assert seen.keys() == {*MANIFEST.kinds, *MANIFEST.ignored} - OF_THE_ARCHIVE - OF_A_LOST_DISK - {
+        "Guard",
+        "Recall",
+        "Enter",
+        "Receive",
+        "Drop",
+    }
 
 
 def _lines(run: Path, name: str = "*.ndjson") -> list[str]:

@@ -57,7 +57,7 @@ def served() -> Iterator[tuple[str, str]]:
     door = NodesOnly(Secret("integration-secret"), clock, RealRandom())
     guard = Guard(node, Verifier(KeyRing(), None), clock, NativeSettings(), MonitoringSettings(), node)
     internal = InternalApi(node, node, door, 2048)
-    membership = MembershipApi("n1", ["n1"], MagicMock(), MagicMock(), lambda: 0, door)
+    membership = MembershipApi("n1", MagicMock(), MagicMock(), MagicMock(), lambda: 0, door)
     s3 = S3Api(node, S3Settings(), None, clock)
     for_nodes = (*internal.routes(), *membership.routes(), *Relay(node, node).routes(door))
     admin = admin_routes([object.__new__(section) for section in SECTIONS], MagicMock())

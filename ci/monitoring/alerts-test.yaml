@@ -18,6 +18,13 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'amberio_objects_short_of_copies', values: 0x59 5x60}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioCopiesMissing"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
       - {series: 'amberio_check_failing{check="serving"}', values: 0x59 1x60}
     promql_expr_test:
       - *quiet

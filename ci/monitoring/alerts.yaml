@@ -19,6 +19,14 @@ groups:
           summary: "{{ $labels.instance }} cannot serve some slots."
           description: Its /_ready names the nodes that it does not reach. Bring them back.
 
+      - alert: AmberioCopiesMissing
+        expr: amberio_objects_short_of_copies > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found objects with too few verified copies."
+          description: Start or replace the nodes that are down, run `amberio heal`, and then `amberio durability` again.
+
       - alert: AmberioNodeNotServing
         expr: amberio_check_failing{check="serving"} == 1
         for: 30m

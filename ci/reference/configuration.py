@@ -14,6 +14,7 @@ MEANINGS: Final = {
         "nodes[].node_id": "the node's name: 1 to 32 letters, digits, `-` or `_`",
         "nodes[].bind_addr": "where it listens, as host:port",
         "nodes[].advertise_addr": "where others reach it; without it, at `bind_addr`",
+        "nodes[].added": "the cluster was initialised without it ([membership](membership.md))",
         "nodes[].rack": "its failure domain: replicas are spread over racks",
         "nodes[].disks[].path": "a directory for data; which disks a node has is fixed at its first start",
         "nodes[].disks[].weight": "the disk's share of the node's data, relative to the others",

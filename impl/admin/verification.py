@@ -76,8 +76,17 @@ async def verify(
     return verdict
 
 
+def _manifest(run: Path) -> str:
+    """The manifest for these traces, which depends on whether the membership has changed."""
+    for file in (run / "traces").iterdir():
+        with file.open("rb") as lines:
+            if any(b'"event":"Enter"' in line for line in lines):
+                return "spec/moves/manifest.toml"
+    return "spec/register.toml"
+
+
 async def _check(run: Path, began_ms: int, since_ms: int) -> Verdict:
-    described = {"id": "cluster", "manifest": "spec/register.toml", "traces_only": True}
+    described = {"id": "cluster", "manifest": await asyncio.to_thread(_manifest, run), "traces_only": True}
     (run / "run.json").write_bytes(msgspec.json.encode(described | {"epoch_ms_at_zero_us": began_ms}))
     command = (sys.executable, "-m", "checker", "verify", ".", "--json", "--jvms=1", f"--since-ms={since_ms}")
     pipe = asyncio.subprocess.PIPE

@@ -4,7 +4,7 @@ For callers that know the cluster secret. The node proves that it knows the secr
 its body.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Final, Protocol
 
 import msgspec
@@ -16,6 +16,7 @@ from impl.api.http.routes import Route
 from impl.api.internal import PREFIX
 from impl.api.nodes_only import NodesOnly
 from impl.errors import InvalidArgument
+from impl.protocol.membership import Membership
 
 CLUSTER: Final = PREFIX + "/cluster"
 DRAIN: Final = PREFIX + "/drain"
@@ -43,7 +44,7 @@ class DrainAnswer(msgspec.Struct, frozen=True):
 
 
 class MembershipApi:
-    """`shared` is sent to a joining node (impl/server/sharing.py); `node_ids` are the nodes that may join.
+    """`shared` makes what is sent to a joining node (impl/server/sharing.py), if that is in the `membership`.
 
     `drainable` is this node. `in_flight` returns the number of requests in progress, including the current one.
     """
@@ -51,14 +52,14 @@ class MembershipApi:
     def __init__(
         self,
         node_id: str,
-        node_ids: Sequence[str],
-        shared: msgspec.Struct,
+        membership: Callable[[], Membership],
+        shared: Callable[[Membership], msgspec.Struct],
         drainable: Drainable,
         in_flight: Callable[[], int],
         door: NodesOnly,
     ) -> None:
         self._node_id = node_id
-        self._node_ids = node_ids
+        self._membership = membership
         self._shared = shared
         self._drainable = drainable
         self._in_flight = in_flight
@@ -79,12 +80,13 @@ class MembershipApi:
     async def cluster(self, request: Request) -> Answer:
         """The cluster's record and configuration, for one of its nodes."""
         node_id = arguments.query_arguments(request.query).get("node", "")
-        if node_id not in self._node_ids:
+        membership = self._membership()
+        if node_id not in membership.present:
             raise InvalidArgument(
-                f"there is no node {node_id[:40]!r} in this cluster; its nodes are {', '.join(self._node_ids)}, for "
-                "good since it was initialised"
+                f"there is no node {node_id[:40]!r} in this cluster; its nodes are {', '.join(membership.present)}; "
+                "add it with `amberio members add`"
             )
-        return self._door.proved(request, json_answer(200, self._shared))
+        return self._door.proved(request, json_answer(200, self._shared(membership)))
 
     async def look(self, request: Request) -> Answer:
         """Whether this node is draining, and how many requests are still in progress."""
@@ -94,7 +96,7 @@ class MembershipApi:
     async def drain(self, request: Request) -> Answer:
         """Start or stop draining this node. A restart also ends it.
 
-        A draining node still serves requests and votes, and no data is moved, as placement is fixed. But it reports
+        A draining node still serves requests and votes, and keeps its slots, unlike one that leaves. But it reports
         itself unhealthy to load balancers, other nodes list it last (`slots/resolve`), and another replica takes over
         the work that a single node does for a slot.
         """

@@ -91,6 +91,8 @@ class HealthAnswer(msgspec.Struct, frozen=True, omit_defaults=True):
     incarnation: int
     disks: list[DiskItem] = []
     archive: str = ""
+    epoch: int = 0
+    slots_moving: int = 0
 
 
 class MemberItem(msgspec.Struct, frozen=True):
@@ -337,6 +339,8 @@ class NativeApi:
             node.incarnation,
             disks if len(disks) > 1 or not are_healthy else [],
             archive,
+            node.membership().epoch,
+            node.membership().slots_moving,
         )
         return json_answer(200, answer)
 

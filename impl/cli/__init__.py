@@ -9,6 +9,8 @@ from typing import Final
 COMMANDS: Final = {
     "cluster": "impl.cli.cluster:app",
     "nodes": "impl.cli.nodes:app",
+    "members": "impl.cli.members:app",
+    "durability": "impl.cli.durability:app",
     "disks": "impl.cli.nodes:disks_app",
     "heal": "impl.cli.cluster:heal_app",
     "buckets": "impl.cli.buckets:app",

@@ -198,7 +198,16 @@ class Channel:
         """Connect and shake hands; raises OSError, TimeoutError, LinkRefused, PeerError."""
         endpoint, own = self._endpoint, self._endpoint.identity
         nonce = endpoint.random.token()
-        hello = Hello(own.cluster_id, own.node_id, self._node, self._name, own.incarnation, endpoint.lives.own, nonce)
+        hello = Hello(
+            own.cluster_id,
+            own.node_id,
+            self._node,
+            self._name,
+            own.incarnation,
+            endpoint.lives.own,
+            nonce,
+            endpoint.epoch,
+        )
         dialled = Dialled(Dialling(endpoint.secret, hello), self._address[0])
         try:
             async with asyncio.timeout(HANDSHAKE_S):

@@ -36,6 +36,12 @@ class Clocks(Collector):
         self._readings: dict[str, tuple[int, float]] = {}
         self._logged_s: float | None = None
 
+    def follow(self, others: Collection[str]) -> None:
+        """Count the clocks of these nodes from now on."""
+        self._others = frozenset(others)
+        for gone in self._readings.keys() - self._others:
+            del self._readings[gone], self._ahead_s[gone]
+
     def received(self, node: str, time_ms: int) -> None:
         """Process the time at which another node sent a ping."""
         if node not in self._others:

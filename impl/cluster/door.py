@@ -75,7 +75,10 @@ class Door:
         """Take the connection over. A node that is refused gets the reason, and changes no state here."""
         try:
             secret, identity, nonce = self._endpoint.secret, self._endpoint.identity, self._endpoint.random.token()
-            greeting = greet(secret, identity, self._lives.own, nonce, self._members, request.headers)
+            epoch, epochs = self._endpoint.epoch, self._endpoint.epochs
+            # one that was removed must be able to learn of that
+            members = epochs.current.nodes() if epochs is not None and epoch else self._members
+            greeting = greet(secret, identity, self._lives.own, nonce, members, request.headers, epoch=epoch)
             dialler = self._dialler(greeting)
         except LinkRefused as refused:
             self._refusals.add("refused a link", _address(transport), refused)

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+from impl.cluster.epochs import Epochs
 from impl.cluster.handshake import NodeIdentity
 from impl.cluster.liveness import Liveness
 from impl.cluster.lives import Lives
@@ -9,6 +10,7 @@ from impl.cluster.metrics import LinkCounters
 from impl.cluster.refusals import Refusals
 from impl.cluster.secret import Secret
 from impl.doors import Clock, Network, Random
+from impl.protocol.membership import Membership
 
 
 class Endpoint:
@@ -35,5 +37,15 @@ class Endpoint:
         self.random = random
         self.network = network
         self.before_bytes = before_bytes
+        self.epochs: Epochs | None = None
         self.counters = LinkCounters()
         self.refusals = Refusals(clock, self.counters)
+        self.epoch = 0
+
+    def carry(self, epochs: Epochs) -> None:
+        """Have the links spread the membership. Call it before anything else follows `epochs`, and may send."""
+        self.epochs = epochs
+        epochs.follow(self._enter)
+
+    def _enter(self, membership: Membership) -> None:
+        self.epoch = membership.epoch

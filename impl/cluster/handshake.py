@@ -65,7 +65,7 @@ class NodeIdentity(msgspec.Struct, frozen=True):
     cluster_id: str
 
 
-class Hello(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class Hello(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     """The greeting of one end of a new link: its identity, the node that it expects there, and a 128-bit nonce."""
 
     cluster: str
@@ -75,6 +75,7 @@ class Hello(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     incarnation: int
     life: int
     nonce: str
+    epoch: int = 0
 
 
 class Seals(msgspec.Struct, frozen=True):
@@ -128,7 +129,14 @@ class Greeting(msgspec.Struct, frozen=True):
 
 
 def greet(
-    secret: Secret, own: NodeIdentity, life: int, nonce: str, members: Collection[str], headers: Mapping[bytes, bytes]
+    secret: Secret,
+    own: NodeIdentity,
+    life: int,
+    nonce: str,
+    members: Collection[str],
+    headers: Mapping[bytes, bytes],
+    *,
+    epoch: int = 0,
 ) -> Greeting:
     """Answer a request for a link; raises LinkRefused. The dialler has proved nothing until it has sealed a record."""
     if headers.get(b"upgrade") != PROTOCOL.encode():
@@ -140,7 +148,8 @@ def greet(
     if not _is_right(headers, _proof(key, b"dialler", received)):
         raise LinkRefused("secret", f"the caller's cluster_secret is not that of {own.node_id}; give both the same")
     hello = _decoded(received)
-    _check(hello, own, members)
+    # a node from a later epoch may have been added since
+    _check(hello, own, (hello.sender,) if hello.epoch > epoch else members)
     reply = Hello(own.cluster_id, own.node_id, hello.sender, hello.channel, own.incarnation, life, nonce)
     answered = msgspec.json.encode(reply)
     head = f"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: {PROTOCOL}\r\n".encode()

@@ -10,6 +10,7 @@ from typing import Final
 import msgspec
 import structlog
 
+from impl.cluster import epochs
 from impl.cluster.endpoint import Endpoint
 from impl.cluster.handshake import Seals
 from impl.cluster.wire import BadFrame, Forged, Frame, Frames, Kind, frame, records
@@ -34,6 +35,8 @@ class Link(asyncio.Protocol):
         self.received_s = endpoint.clock.monotonic_s()
         self.is_open = False
         self.has_received = False
+        self._endpoint = endpoint
+        self._sent_epoch = self._received_epoch = 0
         self._clock = endpoint.clock
         self._counters = endpoint.counters
         self._before_bytes = endpoint.before_bytes
@@ -63,6 +66,9 @@ class Link(asyncio.Protocol):
         """Queue a frame, sent together with others of this iteration of the event loop; dropped if the link is gone."""
         if not self.is_open:
             return
+        if self._sent_epoch != self._endpoint.epoch and self._endpoint.epochs is not None:
+            self._sent_epoch = self._endpoint.epoch
+            self.send(Kind.EPOCH, 0, epochs.encode(self._endpoint.epochs.current))
         self._counters.sent[kind] += 1
         self._out.append(frame(kind, request_id, payload))
         if not self._is_scheduled:
@@ -92,6 +98,11 @@ class Link(asyncio.Protocol):
             finally:
                 self._is_in_part = False
             self._flush()
+
+    @property
+    def is_stale(self) -> bool:
+        """Was the last frame sent in an earlier epoch than this node is in? (epochs.py)"""
+        return self._received_epoch < self._endpoint.epoch
 
     @property
     def waiting_bytes(self) -> int:
@@ -152,13 +163,22 @@ class Link(asyncio.Protocol):
                     return
                 self.has_received, self.received_s = True, now_s
                 self._counters.received[received[0]] += 1
-                self._on_frame(self, received)
+                if received[0] is Kind.EPOCH:
+                    self._enter(received[2])
+                else:
+                    self._on_frame(self, received)
             if self._frames.is_in_part:  # else only whole frames count: a record may claim any length
                 self.received_s = now_s
         except Forged as error:
             self.distrust(str(error))
         except (BadFrame, msgspec.DecodeError) as error:
             self.close(f"it does not speak our protocol: {error}")
+
+    def _enter(self, payload: bytes) -> None:
+        membership = epochs.decode(payload)
+        self._received_epoch = membership.epoch
+        if self._endpoint.epochs is not None:
+            self._endpoint.epochs.enter(membership)
 
     def connection_lost(self, error: Exception | None) -> None:
         if self.is_open:

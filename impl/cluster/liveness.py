@@ -40,6 +40,14 @@ class Liveness:
         self.clocks = Clocks(clock, others)
         self._incarnations: dict[str, int] = {hello.node: hello.incarnation}
 
+    def follow(self, others: Collection[str], serving: Collection[str]) -> None:
+        """The cluster has these other nodes from now on. The clocks of those that are `serving` count."""
+        self._others = frozenset(others)
+        self._view.follow(others)
+        self.clocks.follow(serving)
+        if self._marks is not None:
+            self._marks.follow(others)
+
     # -- for choosing a node
 
     def is_alive(self, node_id: str) -> bool:

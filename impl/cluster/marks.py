@@ -66,6 +66,10 @@ class Marks:
         self._kept = kept
         self._known = dict(kept.known_marks)
 
+    def follow(self, others: Collection[str]) -> None:
+        """Keep the marks of these nodes, too."""
+        self._others = self._others.union(others)
+
     def all(self) -> dict[str, int]:
         """All marks by disk name, including this node's own."""
         return self._known | {f"{self._node_id}/{disk}": mark for disk, mark in self._kept.marks.items()}

@@ -30,6 +30,20 @@ OnReply = Callable[[str, Reply | AmberioError], None]
 log = structlog.get_logger(__name__)
 
 
+class _Channels(dict[str, Channel]):
+    """One channel to each node. A request to any other fails, as that may have left the cluster a moment ago."""
+
+    def __init__(self, name: str, endpoint: Endpoint) -> None:
+        self._name = name
+        self._endpoint = endpoint
+
+    def add(self, node: str, address: tuple[str, int]) -> None:
+        self[node] = Channel(node, address, self._name, self._endpoint)
+
+    def __missing__(self, node: str) -> Channel:
+        return Channel(node, ("no address", 0), self._name, self._endpoint)
+
+
 class Peers:
     """Sends requests to the other nodes. `addresses` has the host and port of each."""
 
@@ -44,21 +58,44 @@ class Peers:
         self._lives = endpoint.lives
         self._liveness = endpoint.liveness
         self._liveness.on_news = self._ping_all
-        self._control = {node: Channel(node, address, "control", endpoint) for node, address in addresses.items()}
-        self._bulk = {node: Channel(node, address, "bulk", endpoint) for node, address in addresses.items()}
-        self._tasks: list[asyncio.Task[None]] = []
+        self._control, self._bulk = _Channels("control", endpoint), _Channels("bulk", endpoint)
+        self._addresses: Mapping[str, tuple[str, int]] = {}
+        self._dialling: dict[Channel, asyncio.Task[None]] = {}
+        self._watching: asyncio.Task[None] | None = None
+        self.follow(addresses)
 
     def open(self) -> None:
         """Start dialling."""
-        channels = (*self._control.values(), *self._bulk.values())
-        self._tasks = [asyncio.get_running_loop().create_task(channel.keep()) for channel in channels]
-        self._tasks.append(asyncio.get_running_loop().create_task(self._watch()))
+        self._dial()
+        self._watching = asyncio.get_running_loop().create_task(self._watch())
+
+    def follow(self, addresses: Mapping[str, tuple[str, int]]) -> None:
+        """Keep links to these nodes from now on, and to no others."""
+        before, self._addresses = self._addresses, addresses
+        self._ping_all()  # this spreads the epoch, also to those that are out now
+        for channels in (self._control, self._bulk):
+            for gone in [channels.pop(node) for node in before if before[node] != addresses.get(node)]:
+                if gone in self._dialling:
+                    self._dialling.pop(gone).cancel()
+                asyncio.get_running_loop().call_soon(gone.hang_up, "the membership has changed")
+            for node, address in addresses.items():
+                if node not in channels:
+                    channels.add(node, address)
+        if self._watching is not None:
+            self._dial()
+
+    def _dial(self) -> None:
+        for channel in (*self._control.values(), *self._bulk.values()):
+            if channel not in self._dialling:
+                self._dialling[channel] = asyncio.get_running_loop().create_task(channel.keep())
 
     async def close(self, reason: str = "this node stops") -> None:
         """Close all connections; pending requests fail."""
-        for task in self._tasks:
+        tasks = [task for task in (*self._dialling.values(), self._watching) if task is not None]
+        self._watching = None
+        for task in tasks:
             task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await asyncio.gather(*tasks, return_exceptions=True)
         for channel in (*self._control.values(), *self._bulk.values()):
             channel.hang_up(reason)
 
@@ -145,6 +182,10 @@ class Peers:
     async def recall(self, node: str, path: str, timeout_s: float) -> None:
         """Have a node give up its read lease of a path; raises PeerError."""
         await self._control[node].converse(Kind.RECALL, wire.encode(path), timeout_s)
+
+    async def call(self, node: str, payload: bytes, timeout_s: float) -> bytes:
+        """Send a call about moves or copies, and return its answer; raises PeerError."""
+        return (await self._control[node].converse(Kind.CALL, payload, timeout_s))[2]
 
     async def ask_life(self, node: str, timeout_s: float) -> wire.Life:
         """The latest life of this node that another one knows, and the marks of its disks; raises PeerError."""

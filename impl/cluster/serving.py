@@ -1,7 +1,7 @@
 """The answering side of the links between nodes: handles each frame of an initialised node. How links open: door.py."""
 
 import asyncio
-from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, Protocol
 
@@ -61,6 +61,7 @@ class PeerServer:
         self.on_meet: Callable[[str, str, tuple[int, ...] | None], str] = lambda node, cause, slots: ""
         self.on_behind: Callable[[str, str, Ballot], None] = lambda path, source, accepted: None
         self.on_recall: Callable[[str], None] = lambda path: None
+        self.on_call: Callable[[bytes], Awaitable[bytes]]
         self._lives = endpoint.lives
         self._liveness = endpoint.liveness
         self._peers = peers
@@ -91,7 +92,9 @@ class PeerServer:
 
     def _received(self, link: Link, received: Frame) -> None:
         kind, request_id, payload, chunks = received
-        if kind is Kind.ASK:
+        if kind is Kind.ASK and link.is_stale:
+            self._answer(link, request_id, Failure("behind", "the request is from an earlier epoch"))
+        elif kind is Kind.ASK:
             self._ask(wire.decode_ask(payload), partial(self._answer, link, request_id))
         elif kind is Kind.PING:
             self._liveness.receive(payload)
@@ -134,6 +137,8 @@ class PeerServer:
             if dialler is None or (meet.node, meet.life) != (dialler.node, dialler.life):
                 raise wire.BadFrame(f"a MEET of {meet.node} in life {meet.life}, which only that node may send")
             self._begin(link, request_id, self._meet(link, request_id, meet))
+        elif kind is Kind.CALL:
+            self._begin(link, request_id, self._call(link, request_id, payload))
         elif kind is Kind.ASK_LIFE:
             self._door.answer_uninitialised(link, received)
         else:
@@ -149,6 +154,9 @@ class PeerServer:
 
     def _answer(self, link: Link, request_id: int, reply: Reply) -> None:
         link.send(Kind.ANSWER, request_id, wire.encode(reply))
+
+    async def _call(self, link: Link, request_id: int, payload: bytes) -> None:
+        link.send(Kind.CALLED, request_id, await self.on_call(payload))
 
     async def _probe(self, link: Link, request_id: int, node: str) -> None:
         link.send(Kind.PROBED, request_id, wire.encode(wire.Probed(node, await self._peers.probe(node))))

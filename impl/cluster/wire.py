@@ -63,6 +63,9 @@ class Kind(IntEnum):
     HAVE = 41  # Deletions
     LACKING = 42  # Lacking
     RECALL = 43  # the path of a read lease; NOTED answers it
+    EPOCH = 44  # Membership (epochs.py); no answer
+    CALL = 45  # see impl/node/moving/calls.py
+    CALLED = 46  # its answer
 
 
 class Scan(msgspec.Struct, frozen=True, array_like=True):

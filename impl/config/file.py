@@ -106,7 +106,7 @@ def read_settings(root: Section) -> Settings:
     return Settings(
         registry=read_registry(root.section("registry")),
         nodes=nodes,
-        replication=_read_replication(cluster.section("replication"), len(nodes)),
+        replication=_read_replication(cluster.section("replication"), sum(not node.is_added for node in nodes)),
         auth=AuthSettings(_read_secret(root.section("auth", required=True))),
         limits=_read_limits(root.section("limits"), len(nodes)),
         healing=_read_healing(root.section("healing")),
@@ -154,6 +154,7 @@ def _read_node(node: Section) -> NodeSettings:
         advertise_addr=advertise,
         rack=node.text("rack", node_id),
         disks=disks,
+        is_added=node.boolean("added", False),
         tls_bind_addr=_read_address(node, "tls_bind_addr", by_tls) if by_tls else None,
         grpc_bind_addr=_read_address(node, "grpc_bind_addr", by_grpc) if by_grpc else None,
         block_bind_addrs=tuple(
@@ -193,7 +194,9 @@ def _read_address(section: Section, key: str, text: str) -> Address:
 
 
 def _check_nodes(cluster: Section, nodes: tuple[NodeSettings, ...]) -> None:
-    if len(nodes) > NODES_MAX:
+    if nodes and all(node.is_added for node in nodes):
+        cluster.fault("nodes", "a list of added nodes", "keep those that the cluster was initialised with, too")
+    if sum(not node.is_added for node in nodes) > NODES_MAX:
         cluster.fault("nodes", f"a list of {len(nodes)}", f"at most {NODES_MAX} nodes make a cluster")
     seen: dict[str, str] = {}
     for position, node in enumerate(nodes):
@@ -204,7 +207,7 @@ def _check_nodes(cluster: Section, nodes: tuple[NodeSettings, ...]) -> None:
             # below the file, each node may have a copy of the file and its disk beside that
             if disk.name and not disk.is_relative_to(cluster.directory):
                 claims.append(("disks", str(disk)))
-        for key, value in claims:
+        for key, value in claims[:1] if node.is_added else claims:  # it may be where a removed node was
             claim = f"{key} {value} {node.advertise_addr.host if key == 'disks' else ''}"
             if value and claim in seen:
                 cluster.fault(f"nodes[{position}].{key}", value, f"it is already that of {seen[claim]}; give another")

@@ -45,6 +45,7 @@ class NodeSettings(msgspec.Struct, frozen=True):
     At `tls_bind_addr`, if there is one, it serves clients by TLS. At `peer_bind_addr`, if there is one, it serves other
     nodes and operators, and at `bind_addr` clients only; others reach it at `peer_advertise_addr`.
     `rack` is its failure domain; a slot has at most one replica in a rack while there are racks left.
+    It `is_added` if the cluster was initialised without it (docs/membership.md).
     """
 
     node_id: str
@@ -58,6 +59,7 @@ class NodeSettings(msgspec.Struct, frozen=True):
     grpc_bind_addr: Address | None = None
     block_bind_addrs: tuple[tuple[str, Address], ...] = ()
     """Where it serves volumes, by protocol."""
+    is_added: bool = False
 
     @property
     def peer_addr(self) -> Address:

@@ -31,6 +31,7 @@ from impl.node.topology import Topology
 from impl.protocol import events
 from impl.protocol.change import Change, Condition, holds, is_attempt_of, resolved
 from impl.protocol.events import Outcome
+from impl.protocol.membership import Membership
 from impl.protocol.read_leases import LEASED
 from impl.protocol.retention import NO_LOCK, Clearance, QuorumTime
 from impl.trace import Tracer
@@ -110,6 +111,10 @@ class Node:
         """All nodes of the cluster, including this one."""
         return self._status.members()
 
+    def membership(self) -> Membership:
+        """The membership in this node's epoch."""
+        return self._status.epochs.current
+
     def lag(self) -> Lag | None:
         """This node's backlog for the archive; None without an archive."""
         return None if self._tiering is None else self._tiering.lag()
@@ -127,6 +132,8 @@ class Node:
         """Why clients should use another node; None if they need not. A draining node still serves requests."""
         if self._status.is_draining:
             return "draining: an operator wants this node to get no new work"
+        if self.node_id in self.membership().nodes("leaving"):
+            return "leaving: its slots are moving to other nodes, and then it serves no more"
         return self._status.wrong_clock() or self._coordinator.not_ready()
 
     def no_quorum(self) -> str | None:

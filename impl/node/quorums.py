@@ -19,7 +19,7 @@ class Quorums(Collector):
 
     def __init__(self, topology: Topology, peers: Peers) -> None:
         self._node_id = topology.node_id
-        self._slots = Counter(topology.groups)
+        self._groups = topology.groups
         self._peers = peers
 
     def fault(self) -> str | None:
@@ -28,7 +28,7 @@ class Quorums(Collector):
         A node that serves some slots stays in service. In a large cluster, two nodes that are down cost every node the
         quorum of some slots, and a load balancer would have no node left.
         """
-        if self._slots_without() < self._slots.total():
+        if self._slots_without() < len(self._groups):
             return None
         faults = "; ".join(f"{node}: {fault}" for node, fault in self._peers.faults().items())
         return f"{self._node_id} reaches no quorum, so it can serve nothing: {faults}"
@@ -41,6 +41,6 @@ class Quorums(Collector):
         away = self._peers.faults()
         return sum(
             slots
-            for group, slots in self._slots.items()
-            if sum(node not in away for node in group.nodes) < group.write_quorum
+            for group, slots in Counter(self._groups if away else ()).items()
+            if not group.is_quorum(set(group.nodes).difference(away), lambda side: side.write_quorum)
         )

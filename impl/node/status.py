@@ -4,10 +4,12 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
+from impl.cluster.epochs import Epochs
 from impl.cluster.liveness import Liveness
 from impl.cluster.peers import Peers
-from impl.config.settings import NodeSettings
+from impl.config.settings import Settings
 from impl.model import DiskStatus
+from impl.node.moving.addresses import described
 from impl.node.quorums import Quorums
 from impl.protocol.retention import QuorumTime
 from impl.storage.face import Health
@@ -24,18 +26,21 @@ class Member(msgspec.Struct, frozen=True):
 
 
 class Status:
-    """The status of one node. `nodes` are all nodes of the cluster; `room` knows which disks are full."""
+    """The status of one node. `room` knows which disks are full."""
 
     def __init__(
         self,
-        nodes: Sequence[NodeSettings],
+        settings: Settings,
         store: Health,
         room: Room,
         liveness: Liveness,
         peers: Peers,
         quorums: Quorums,
+        *,
+        epochs: Epochs,
     ) -> None:
-        self._nodes = nodes
+        self._settings = settings
+        self.epochs = epochs
         self._store = store
         self._room = room
         self._liveness = liveness
@@ -50,7 +55,8 @@ class Status:
     def members(self) -> Sequence[Member]:
         """All nodes of the cluster, including this one."""
         others = self._peers.statuses()
-        seen = [(node, others.get(node.node_id) or self._liveness.status(node.node_id)) for node in self._nodes]
+        nodes = [described(self._settings, each) for each in self.epochs.current.members if each.state != "removed"]
+        seen = [(node, others.get(node.node_id) or self._liveness.status(node.node_id)) for node in nodes]
         return [Member(node.node_id, str(node.advertise_addr), of.status, of.incarnation) for node, of in seen]
 
     def disks(self) -> Mapping[int, DiskStatus]:

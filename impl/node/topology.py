@@ -1,39 +1,51 @@
 """The cluster as one node sees it: who it is, the other nodes, and which of them hold which slot."""
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
-from functools import cached_property
 from itertools import count
 
+from impl.cluster.epochs import Epochs
 from impl.cluster.handshake import NodeIdentity
-from impl.cluster.registry.embedded import Cluster
 from impl.model import ReplicaSet, slot_of
+from impl.protocol.membership import Membership
 
 Locate = Callable[[str], tuple[int, ReplicaSet]]
 """path -> its slot, and the slot's replica set."""
 
 
-@dataclass(frozen=True)
 class Topology:
-    """Where everything is. `nodes` are all nodes, `groups` the replica set of each slot; neither ever changes."""
+    """Where everything is in the node's `epoch`. The lists change in place, so copy one before awaiting in its loop.
 
-    identity: NodeIdentity
-    nodes: Sequence[str]
-    groups: Sequence[ReplicaSet]
+    `nodes` may hold slots, `others` are the other nodes that may coordinate, and `groups` has the replica set of each
+    slot. This node holds `slots`, and may have parts of `stored_slots`. If it `is_serving`, it may coordinate.
+    """
 
-    @property
-    def node_id(self) -> str:
-        return self.identity.node_id
+    def __init__(self, identity: NodeIdentity, nodes: Sequence[str], groups: Sequence[ReplicaSet]) -> None:
+        self.identity = identity
+        self.node_id = identity.node_id
+        self.epoch = 0
+        self.is_serving = self.node_id in nodes
+        self.nodes = list(nodes)
+        self.others = [node for node in nodes if node != self.node_id]
+        self.groups = list(groups)
+        self.slots = self._held()
+        self.stored_slots = self._held()
 
-    @cached_property
-    def others(self) -> tuple[str, ...]:
-        """All nodes but this one."""
-        return tuple(node for node in self.nodes if node != self.node_id)
+    def follow(self, membership: Membership) -> None:
+        """Enter a later epoch."""
+        self.epoch = membership.epoch
+        self.is_serving = self.node_id in membership.serving
+        self.nodes[:] = membership.present
+        self.others[:] = (node for node in membership.serving if node != self.node_id)
+        self.groups[:] = membership.groups
+        self.slots[:] = self._held()
+        self.stored_slots[:] = range(len(self.groups) if self.is_serving else 0)
 
-    @cached_property
-    def slots(self) -> list[int]:
-        """The slots of which this node holds a replica."""
+    def _held(self) -> list[int]:
         return [slot for slot, group in enumerate(self.groups) if self.node_id in group.nodes]
+
+    def is_foreign(self, path: str) -> bool:
+        """Is the path in a slot that this node does not hold, though it may have once?"""
+        return self.epoch > 0 and self.node_id not in self.locate(path)[1].nodes
 
     def locate(self, path: str) -> tuple[int, ReplicaSet]:
         """The slot of a path, and its replica set."""
@@ -46,7 +58,8 @@ class Topology:
         return (f"{prefix}{number}" for number in count(1))
 
 
-def topology_of(cluster: Cluster, node_id: str, incarnation: int) -> Topology:
-    """The cluster as this node sees it in one of its incarnations."""
-    groups = [ReplicaSet(nodes, cluster.write_quorum) for nodes in cluster.table]
-    return Topology(NodeIdentity(node_id, incarnation, cluster.cluster_id), cluster.node_ids, groups)
+def topology_of(identity: NodeIdentity, epochs: Epochs) -> Topology:
+    """The cluster as this node sees it, now and in later epochs."""
+    topology = Topology(identity, epochs.current.present, epochs.current.groups)
+    epochs.follow(topology.follow)
+    return topology

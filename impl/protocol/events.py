@@ -195,6 +195,36 @@ class Back(OfAllPaths, frozen=True, tag="Back", kw_only=True):
     counted: NodeIds
 
 
+class Enter(OfAllPaths, frozen=True, tag="Enter", kw_only=True):
+    """This node enters an epoch of the membership, or starts in it, and discards the replies that it has.
+
+    The slots are moving from `source` to `target` since the epoch `move`; if that is 0, the two are the same. `first`
+    is the preferred replica. `serving` are the nodes that may coordinate, as the `founders` might in epoch 0.
+    """
+
+    epoch: Positive
+    move: Count
+    founders: NodeIds
+    serving: NodeIds
+    first: NodeId
+    source: NodeIds
+    source_quorum: Positive
+    target: NodeIds
+    target_quorum: Positive
+
+
+class Receive(OfAllPaths, frozen=True, tag="Receive", kw_only=True):
+    """This node has copied the slots that are moving to it."""
+
+    move: Positive
+
+
+class Drop(Event, frozen=True, tag="Drop", kw_only=True):
+    """A node deletes its register of a path whose slot it does not hold."""
+
+    is_durable = True
+
+
 class Rejoin(Event, frozen=True, tag="Rejoin", kw_only=True):
     """A replica that lost its disk, or this register, takes over a head from others, which have promised it `ballot`.
 
@@ -480,6 +510,9 @@ TraceEvent = (
     | Tell
     | Rejoin
     | Back
+    | Enter
+    | Receive
+    | Drop
     | Look
     | Ship
     | Shipped

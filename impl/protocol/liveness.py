@@ -73,6 +73,10 @@ class View:
         self._others = {other: _Other(other) for other in sorted(others)}
         self._turn = 0
 
+    def follow(self, others: Collection[str]) -> None:
+        """The cluster has these other nodes from now on."""
+        self._others = {other: self._others.get(other) or _Other(other) for other in sorted(others)}
+
     def health(self, node: str) -> Health:
         """The health of a node; one that is not in the cluster is down."""
         if node == self._own.node:

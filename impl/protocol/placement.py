@@ -1,7 +1,7 @@
 """Which nodes hold a slot, and on which of their disks. Pure.
 
-The table is computed once, at first init, and persisted (first wins). So is a node's set of disks
-(impl/storage/membership.py).
+The table is computed at first init, and persisted (first wins); after that, only moves change it (membership.py). A
+node's set of disks never changes (impl/storage/membership.py).
 
 Weighted rendezvous hashing (highest random weight; Schindelhauer and Schomaker's logarithmic method for weights): each
 node scores -weight / ln(u) with u drawn from a hash of (slot, node), the highest scores win. So a node's share follows

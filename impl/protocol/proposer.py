@@ -10,7 +10,7 @@ from typing import Literal
 import msgspec
 
 from impl.errors import AmberioError
-from impl.model import NO_BALLOT, RECENT_WRITES_MAX, Ballot, Head, Register, ReplicaSet
+from impl.model import NO_BALLOT, RECENT_WRITES_MAX, Ballot, Head, QuorumSize, Register, ReplicaSet
 from impl.protocol.acceptor import is_virgin
 from impl.protocol.change import Change, Result, apply
 from impl.protocol.messages import Failure, Refusal, Reply, State
@@ -60,6 +60,23 @@ class Tally:
         """
         refused = all(isinstance(f, Failure) and f.reason != "io_error" for f in self.failures.values())
         return not self.taken and self._waiting == 0 and refused and not self._is_doubtful
+
+
+class JointTally(Tally):
+    """The same for a slot that is moving: it takes a quorum of this `size` on each side."""
+
+    def __init__(self, group: ReplicaSet, ballot: Ballot, size: QuorumSize, step: Literal["prepare", "accept"]) -> None:
+        super().__init__(group, ballot, group.certain(size), step)
+        self._group = group
+        self._size = size
+        self._silent = set(group.nodes)
+
+    def add(self, node: str, reply: Reply | AmberioError) -> Verdict | None:
+        super().add(node, reply)
+        self._silent.discard(node)
+        if self._group.is_quorum(self.taken, self._size):
+            return "quorum"
+        return None if self._group.is_quorum({*self.taken, *self._silent}, self._size) else "impossible"
 
 
 class Lease(msgspec.Struct, frozen=True):
@@ -184,3 +201,27 @@ class ReadTally:
                 return "quorum"
         most = max((len(agreeing) for agreeing in self._reports.values()), default=0)
         return "impossible" if most + self._waiting < self._needed else None
+
+
+class JointReadTally(ReadTally):
+    """The same for a slot that is moving: enough replicas of each side must report the same ballot."""
+
+    def __init__(self, group: ReplicaSet) -> None:
+        super().__init__(group)
+        self._group = group
+        self._silent = set(group.nodes)
+
+    def add(self, node: str, reply: Reply | AmberioError) -> Verdict | None:
+        super().add(node, reply)
+        self._silent.discard(node)
+        for accepted, agreeing in self._reports.items():
+            if self._group.is_quorum(agreeing):
+                self.decided = self.decided or (accepted, dict(agreeing))
+                return "quorum"
+        may_agree = (self._silent.union(agreeing) for agreeing in ((), *self._reports.values()))
+        return None if any(map(self._group.is_quorum, may_agree)) else "impossible"
+
+
+def read_tally(group: ReplicaSet) -> ReadTally:
+    """An empty tally for a read."""
+    return JointReadTally(group) if group.sides else ReadTally(group)

@@ -33,7 +33,8 @@ def may_count(groups: Iterable[ReplicaSet], node_id: str, reached: Collection[st
     return all(
         1 + sum(node in reached for node in group.nodes if node != node_id)
         >= min(group.write_quorum, group.read_quorum)
-        for group in groups
+        for whole in groups
+        for group in whole.sides or (whole,)
         if node_id in group.nodes
     )
 

@@ -12,6 +12,7 @@ from impl.api.admin.audit import AuditAdmin
 from impl.api.admin.cluster import ClusterAdmin
 from impl.api.admin.identity import IdentityAdmin
 from impl.api.admin.limits import LimitsAdmin
+from impl.api.admin.membership import MembershipAdmin
 from impl.api.admin.nodes import NodesAdmin
 from impl.api.admin.oversight import Oversight
 from impl.api.admin.relay import RELAY, Relay
@@ -19,13 +20,12 @@ from impl.api.admin.traces import TracesAdmin
 from impl.api.console.api import ConsoleApi
 from impl.api.http.routes import Route
 from impl.background import BackgroundTask, every
-from impl.cluster.registry.embedded import Cluster
 from impl.cluster.secret import Secret
 from impl.config.settings import Address, Settings
 from impl.config.tls import peer_context
 from impl.doors import RealClock, RealRandom
-from impl.node.life.opening import addresses
 from impl.node.life.running import Running
+from impl.node.moving.addresses import addresses
 from impl.server.process import NodeProcess
 
 AUDIT_EVERY_S: Final = 1.0
@@ -36,12 +36,10 @@ RELAYED_AT_ONCE_MAX: Final = 32
 class Administration:
     """The administration of one node. Its `task` must be started, and `close` called."""
 
-    def __init__(
-        self, settings: Settings, cluster: Cluster, running: Running, process: NodeProcess, identities: Directory
-    ) -> None:
+    def __init__(self, settings: Settings, running: Running, process: NodeProcess, identities: Directory) -> None:
         node, clock = running.node, RealClock()
         self._settings = settings
-        self._addresses = addresses(settings, node.node_id)
+        self._node = node
         self._tls = None if settings.peer_tls is None else peer_context(settings.peer_tls, is_server=False)
         self._threads = ThreadPoolExecutor(RELAYED_AT_ONCE_MAX, "relay")  # a silent node must not block others' threads
         self.process = process
@@ -54,8 +52,18 @@ class Administration:
         limits = LimitsAdmin(node, identities, self.relay, clock)
         nodes = NodesAdmin(node, running.healer, running.liveness, process, settings, clock)
         traces = TracesAdmin(settings.trace, running.flush, self.relay, clock)
-        whole = ClusterAdmin(node, nodes, self.relay, settings, cluster.table, clock)
-        self._sections = (DescriptionAdmin(), IdentityAdmin(node.node_id, clock), whole, nodes, limits, audit, traces)
+        whole = ClusterAdmin(node, nodes, self.relay, clock)
+        members = MembershipAdmin(node.node_id, running.moves)
+        self._sections = (
+            DescriptionAdmin(),
+            IdentityAdmin(node.node_id, clock),
+            whole,
+            members,
+            nodes,
+            limits,
+            audit,
+            traces,
+        )
         self._closing = (limits.close, nodes.close, traces.close)
         self._oversight = Oversight(
             audit, limits, audits_objects=settings.audit.objects, has_console=settings.console.enabled
@@ -81,6 +89,7 @@ class Administration:
     async def _send(self, node_id: str, body: bytes) -> bytes:
         from impl.server.asking import ask  # late: a plain start needs no HTTP client
 
-        address, secret = Address(*self._addresses[node_id]), Secret(self._settings.auth.cluster_secret)
+        address = Address(*addresses(self._settings, self._node.membership(), [node_id])[node_id])
+        secret = Secret(self._settings.auth.cluster_secret)
         loop = asyncio.get_running_loop()
         return await loop.run_in_executor(self._threads, ask, address, "POST", RELAY, secret, self._tls, body)

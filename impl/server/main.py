@@ -192,9 +192,7 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
     if settings.tls is not None and me.tls_bind_addr is not None:
         certificate = Certificate(_tls_context(settings))
         reloads.register("TLS certificate", _tls_context, certificate.replace, covers=("tls",))
-    doors = Doors(
-        receive=partial(receive, settings, me, cluster, start.shared), network=peer_listener.network(settings)
-    )
+    doors = Doors(receive=partial(receive, settings, me, start.shared), network=peer_listener.network(settings))
     starting = start_node(settings, cluster, me.node_id, log, doors, may_migrate)
     node = await _unless(stop.leave, _with_remedy(starting, me, log))
     if node is None:
@@ -202,7 +200,7 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
     extras, process = Extras(settings), ProcessMetrics(RealClock())
     cluster_keys = ClusterKeys(node.node, _master_keys(settings))
     directory = Directory(node.node, keys.ring, cluster_keys, RealClock(), RealRandom())
-    admin = Administration(settings, cluster, node, NodeProcess(start.shared.configuration, reloads, stop), directory)
+    admin = Administration(settings, node, NodeProcess(start.shared.configuration, reloads, stop), directory)
     try:
         writers = Writers(node.node, settings.s3.rules)
         rotation = Rotation(
@@ -403,7 +401,9 @@ async def _listen(
     def in_flight() -> int:
         return sum(edge.in_flight for edge in edges) + len(extras.grpc_metrics.calls)
 
-    membership = MembershipApi(me.node_id, cluster.node_ids, start.shared, node.liveness, in_flight, door)
+    membership = MembershipApi(
+        me.node_id, node.node.membership, start.shared.with_members, node.liveness, in_flight, door
+    )
     collectors = (metrics, process, extras.grpc_metrics, _health(node), reloads, *admin.collectors, *node.collectors)
     admin.process.collectors, admin.process.in_flight = collectors, in_flight
     internal = InternalApi(node.replica, node.healer, door, cluster.wanted.total_slots)
@@ -452,7 +452,11 @@ async def _listen(
 def _wanted(settings: Settings) -> Wanted:
     return Wanted(
         namespace=settings.registry.namespace,
-        sites=tuple(Site(node.node_id, node.rack, sum(disk.weight for disk in node.disks)) for node in settings.nodes),
+        sites=tuple(
+            Site(node.node_id, node.rack, sum(disk.weight for disk in node.disks))
+            for node in settings.nodes
+            if not node.is_added
+        ),
         factor=settings.replication.factor,
         min_write_replicas=settings.replication.min_write_replicas,
         total_slots=settings.replication.total_slots,

@@ -12,7 +12,6 @@ from impl.api.membership import MembershipApi
 from impl.api.metrics import HttpMetrics
 from impl.api.nodes_only import NodesOnly
 from impl.api.uninitialised import nothing_but
-from impl.cluster.registry.embedded import Cluster
 from impl.cluster.secret import Secret
 from impl.config.settings import NodeSettings, Settings
 from impl.doors import RealClock, RealRandom
@@ -29,7 +28,7 @@ class _Idle:
 
 @asynccontextmanager
 async def receive(
-    settings: Settings, me: NodeSettings, cluster: Cluster, shared: Shared, uninitialised: Uninitialised
+    settings: Settings, me: NodeSettings, shared: Shared, uninitialised: Uninitialised
 ) -> AsyncIterator[None]:
     """While this context is open, other nodes can reach an uninitialised node, and joining nodes get the configuration.
     Beside health checks, nothing else is served.
@@ -38,7 +37,9 @@ async def receive(
     """
     clock = RealClock()
     door = NodesOnly(Secret(settings.auth.cluster_secret), clock, RealRandom())
-    membership = MembershipApi(me.node_id, cluster.node_ids, shared, _Idle(), lambda: 0, door)
+    membership = MembershipApi(
+        me.node_id, lambda: uninitialised.epochs.current, shared.with_members, _Idle(), lambda: 0, door
+    )
     is_disclosed = HEALTH in settings.monitoring.anonymous
 
     def why() -> str:

@@ -192,6 +192,14 @@ class Disks(Collector):
         for store, of_store in by_store.items():
             await store.caught_up(of_store, msgspec.structs.replace(back, slots=tuple(sorted(of_store))))
 
+    async def raise_floors(self, floors: Mapping[int, Register]) -> None:
+        for store in self._all:
+            await store.raise_floors({slot: floor for slot, floor in floors.items() if self._by_slot[slot] is store})
+
+    async def await_steps(self) -> None:
+        for store in self._serving():
+            await store.await_steps()
+
     @property
     def health(self) -> Mapping[int, bool]:
         return {disk: not store.is_failed for disk, store in self._stores.items()}

@@ -346,6 +346,14 @@ class Store(ReplicaState, ArchiveQueue, ImportedParts, Upkeep, LifeRecord, Proto
         """Start serving."""
         ...
 
+    async def raise_floors(self, floors: Mapping[int, Register]) -> None:
+        """Raise the floors of slots that move here, durably; steps that were decided without them are done by then."""
+        ...
+
+    async def await_steps(self) -> None:
+        """Wait until all steps that were begun so far are durable, or have failed."""
+        ...
+
     def prune_events(self, number: int, disk: int = 1) -> None:
         """The trace has all events of this disk up to this number: the next commit deletes them."""
         ...

@@ -13,6 +13,7 @@ import apsw
 from impl.errors import AmberioError
 from impl.model import VIRGIN, Register, slot_of
 from impl.protocol import events
+from impl.protocol.acceptor import Step
 from impl.storage import database, lives
 from impl.storage.digests import counted
 from impl.storage.pages import is_damage, unless_rotten
@@ -118,10 +119,29 @@ class RegisterStore(Acceptors):
             raise
         for number, encoded in numbered:
             self._tracer.emit_durable(encoded, number, self.disk)
+        self._publish_floors(floors)
+        self.behind -= floors.keys()
+
+    async def raise_floors(self, floors: Mapping[int, Register]) -> None:
+        def write(connection: apsw.Connection) -> None:
+            for slot, floor in floors.items():
+                database.raise_floor(connection, slot, floor)
+
+        if floors:
+            await self._ask_writer(write)
+            self._publish_floors(floors)
+            await self.await_steps()
+
+    async def await_steps(self) -> None:
+        # a step that is not taken waits behind those of its path
+        for path in (*self._cold, *self._in_flight):
+            if path in self._cold or path in self._in_flight:
+                await self.apply(path, self._slot_of(path), lambda register: Step(register, False, None))
+
+    def _publish_floors(self, floors: Mapping[int, Register]) -> None:
         for slot, left in floors.items():
             self._floors[slot] = database.raised_floor(self._floors.get(slot, VIRGIN), left)
         self._cache.drop(lambda path: self._slot_of(path) in floors)  # what has no row is found anew, with the floor
-        self.behind -= floors.keys()
 
     def prune_events(self, number: int, disk: int = 1) -> None:
         self._commits.prune = number

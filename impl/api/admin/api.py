@@ -14,6 +14,7 @@ from impl.api.admin.endpoints import Endpoint, endpoint, endpoints_of
 from impl.api.admin.identity import IdentityAdmin
 from impl.api.admin.lifecycle import LifecycleAdmin
 from impl.api.admin.limits import LimitsAdmin
+from impl.api.admin.membership import MembershipAdmin
 from impl.api.admin.nodes import NodesAdmin
 from impl.api.admin.openapi import document
 from impl.api.admin.relay import Relay
@@ -38,6 +39,7 @@ SECTIONS: Final[tuple[type, ...]] = (
     IdentityAdmin,
     ClusterAdmin,
     NodesAdmin,
+    MembershipAdmin,
     BucketsAdmin,
     VolumesAdmin,
     LimitsAdmin,

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Mapping
 from math import inf
 from typing import Final
 
@@ -14,7 +14,6 @@ from impl.api.admin.relay import OfNode, Relay
 from impl.api.admin.reports import ClusterStatus, NodeReport, NodeStatus, count_slots, status_of
 from impl.api.http.exchange import UNKNOWN_LENGTH, Answer
 from impl.api.node_face import Node
-from impl.config.settings import NodeSettings, Settings
 from impl.doors import Clock
 from impl.model import ReplicaSet
 
@@ -24,25 +23,13 @@ EVENTS_MAX: Final = 15
 
 
 class ClusterAdmin:
-    """Asks all nodes for their reports. `table` has the nodes of each slot."""
+    """Asks all nodes for their reports."""
 
-    def __init__(
-        self,
-        node: Node,
-        nodes: NodesAdmin,
-        relay: Relay,
-        settings: Settings,
-        table: Sequence[Sequence[str]],
-        clock: Clock,
-    ) -> None:
+    def __init__(self, node: Node, nodes: NodesAdmin, relay: Relay, clock: Clock) -> None:
         self._node = node
         self._nodes = nodes
         self._relay = relay
-        self._settings = settings
-        self._groups = Counter(map(frozenset, table))
         self._clock = clock
-        group = ReplicaSet(tuple(table[0]), settings.replication.min_write_replicas)
-        self._quorum = max(group.write_quorum, group.read_quorum)
         self._asking = asyncio.Lock()
         self._event, self._event_s = b"", -inf
 
@@ -50,7 +37,9 @@ class ClusterAdmin:
     async def status(self) -> ClusterStatus:
         """The health of the cluster, its slots, and the report of each node."""
         reports, failures = await self._relay.call_all(self._nodes.report, OfNode)
-        slots = count_slots(self._groups, reports, self._quorum)
+        membership = self._node.membership()
+        groups = Counter(membership.groups)
+        slots = count_slots(groups, reports)
         problems = [*failures.items(), *((node, text) for node, own in reports.items() for text in own.problems)]
         return ClusterStatus(
             cluster_id=self._node.cluster_id,
@@ -58,11 +47,13 @@ class ClusterAdmin:
             time_ms=self._clock.now_ms(),
             health="unavailable" if slots.unavailable else "degraded" if problems else "healthy",
             problems=[text if text.startswith(f"{node} ") else f"{node}: {text}" for node, text in sorted(problems)],
-            replicas=self._settings.replication.factor,
-            write_quorum=self._settings.replication.min_write_replicas,
-            can_spare_a_node=self._quorum < self._settings.replication.factor,
+            epoch=membership.epoch,
+            slots_moving=membership.slots_moving,
+            replicas=membership.placement.factor,
+            write_quorum=membership.placement.write_quorum,
+            can_spare_a_node=all(group.both_quorums() < len(group.nodes) for group in groups),
             slots=slots,
-            nodes=[self._of_node(node, reports.get(node.node_id)) for node in self._settings.nodes],
+            nodes=self._of_nodes(groups, reports),
         )
 
     @endpoint("GET", "/cluster/events", "WatchCluster", needs=("admin:GetCluster",))
@@ -85,6 +76,11 @@ class ClusterAdmin:
                 self._event_s = self._clock.monotonic_s()
             return self._event
 
-    def _of_node(self, node: NodeSettings, report: NodeReport | None) -> NodeStatus:
-        slots = sum(count for nodes, count in self._groups.items() if node.node_id in nodes)
-        return NodeStatus(node.node_id, node.rack, str(node.advertise_addr), slots, status_of(report), report)
+    def _of_nodes(self, groups: Mapping[ReplicaSet, int], reports: Mapping[str, NodeReport]) -> list[NodeStatus]:
+        racks = {member.node: member.rack for member in self._node.membership().members}
+        found = []
+        for member in self._node.members():
+            node, report = member.node_id, reports.get(member.node_id)
+            slots = sum(count for group, count in groups.items() if node in group.nodes)
+            found.append(NodeStatus(node, racks[node], member.address, slots, status_of(report), report))
+        return found

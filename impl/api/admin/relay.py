@@ -76,7 +76,7 @@ class Relay:
             reply = msgspec.json.decode(content, type=_Reply)
             if reply.status != 200:
                 raise (PeerError if reply.status >= 500 else InvalidArgument)(reply.message)
-            return cast(Result, msgspec.convert(reply.result, declared.types["return"]))
+            return cast(Result, msgspec.convert(reply.result, declared.types["return"], str_keys=True))
         except msgspec.DecodeError as error:
             raise PeerError(f"the answer of {asked.node} cannot be read: {error}; check its version") from None
 

@@ -7,7 +7,7 @@ import msgspec
 from prometheus_client import Metric
 
 from impl import metrics
-from impl.model import DiskStatus
+from impl.model import DiskStatus, ReplicaSet
 
 Health = Literal["healthy", "degraded", "unavailable"]
 _OF_CLIENTS: Final = ("s3_", "grpc_", "iceberg_", "sharing_", "get", "head", "put", "delete", "list")
@@ -96,6 +96,8 @@ class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True):
     time_ms: int
     health: Health
     problems: list[str]
+    epoch: int = 0
+    slots_moving: int = 0
     replicas: int
     write_quorum: int
     can_spare_a_node: bool
@@ -110,11 +112,11 @@ def status_of(report: NodeReport | None) -> str:
     return "draining" if report.is_draining else "degraded" if report.problems else "healthy"
 
 
-def count_slots(groups: Mapping[frozenset[str], int], reachable: Iterable[str], quorum: int) -> Slots:
+def count_slots(groups: Mapping[ReplicaSet, int], reachable: Iterable[str]) -> Slots:
     """The state of all slots. `groups` has the number of slots of each replica set."""
     up = frozenset(reachable)
-    complete = sum(slots for nodes, slots in groups.items() if nodes <= up)
-    unavailable = sum(slots for nodes, slots in groups.items() if len(nodes & up) < quorum)
+    complete = sum(slots for group, slots in groups.items() if up.issuperset(group.nodes))
+    unavailable = sum(slots for group, slots in groups.items() if not group.is_quorum(up))
     return Slots(complete, sum(groups.values()) - complete - unavailable, unavailable)
 
 

@@ -25,6 +25,8 @@ from impl.model import (
 from impl.node.request import locks
 from impl.protocol.change import Change, Condition, apply, is_attempt_of
 from impl.protocol.events import Outcome
+from impl.protocol.membership import Membership, founded
+from impl.protocol.placement import Site
 from impl.protocol.retention import Clearance, QuorumTime
 
 NOW_MS = 1_700_000_000_000
@@ -96,6 +98,9 @@ class NodeDouble:
 
     def disks(self) -> Mapping[int, DiskStatus]:
         return {1: "healthy"}
+
+    def membership(self) -> Membership:
+        return founded([Site("n1", "n1")], (("n1",),), 1)
 
     def members(self) -> Sequence[Member]:
         return [Member("n1", "127.0.0.1:1", "healthy", 7), Member("n2", "127.0.0.1:2", "down", None)]

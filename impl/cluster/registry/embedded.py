@@ -11,6 +11,7 @@ import msgspec
 
 from impl.cluster.registry.face import Registry
 from impl.errors import ConfigError
+from impl.protocol.membership import Membership, founded
 from impl.protocol.placement import Site, Table, place
 
 FORMAT: Final = 1
@@ -46,6 +47,11 @@ class Cluster(msgspec.Struct, frozen=True):
     @property
     def node_ids(self) -> tuple[str, ...]:
         return tuple(site.node_id for site in self.wanted.sites)
+
+    @property
+    def first_membership(self) -> Membership:
+        """Epoch 0. Later ones are in a register of the cluster (impl/node/moving)."""
+        return founded(self.wanted.sites, self.table, self.write_quorum)
 
 
 class _Record(msgspec.Struct, frozen=True):
@@ -97,7 +103,9 @@ def differing(persisted: Wanted, wanted: Wanted) -> list[str]:
     for node_id in sorted(before_sites.keys() | now_sites.keys()):
         before_site, now_site = before_sites.get(node_id), now_sites.get(node_id)
         if before_site is None:
-            lines.append(f"node {node_id} is new but the cluster was initialised without it; remove it")
+            lines.append(
+                f"node {node_id} is new but the cluster was initialised without it; remove it, or mark it `added`"
+            )
         elif now_site is None:
             lines.append(f"node {node_id} is missing but the cluster was initialised with it; put it back")
         else:

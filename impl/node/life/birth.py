@@ -24,15 +24,20 @@ import structlog
 
 from impl.cluster.door import Door, Upgraded
 from impl.cluster.endpoint import Endpoint
+from impl.cluster.epochs import Epochs
+from impl.cluster.handshake import NodeIdentity
 from impl.cluster.liveness import Liveness
 from impl.cluster.lives import Lives
 from impl.cluster.marks import Marks, old_copies
 from impl.cluster.peers import Peers
 from impl.cluster.secret import Secret
 from impl.cluster.wire import Hello, Life
+from impl.config.settings import Settings
 from impl.doors import Clock, Network, Random
 from impl.errors import ConfigError, PeerError
-from impl.node.topology import Topology
+from impl.node.moving.addresses import addresses
+from impl.node.topology import Topology, topology_of
+from impl.protocol.membership import Membership
 from impl.protocol.rejoining import may_count, may_decide
 from impl.storage.face import LifeRecord
 from impl.storage.lives import FIRST
@@ -61,8 +66,11 @@ def begin_life(store: LifeRecord, topology: Topology, reported: Collection[int])
     life = 1 + max((store.life, *reported))
     lost: list[int] = []
     if life > FIRST:
-        lost = [slot for slot in topology.slots if store.is_lost(slot)]
-        log.warning("a disk was lost: what it held is to be caught up", life=life, slots=len(lost))
+        # also slots that it does not hold: it may have gained them in an epoch that it has yet to learn of
+        lost = [slot for slot in range(len(topology.groups)) if store.is_lost(slot)]
+        log.warning(
+            "a disk was lost: what it held is to be caught up", life=life, slots=len({*lost} & {*topology.slots})
+        )
     store.initialise(life, lost)
 
 
@@ -71,36 +79,45 @@ class Uninitialised:
 
     def __init__(
         self,
-        topology: Topology,
-        addresses: Mapping[str, tuple[str, int]],
-        secret: Secret,
+        identity: NodeIdentity,
+        membership: Membership,
+        settings: Settings,
         store: LifeRecord,
         *,
         clock: Clock,
         random: Random,
         network: Network,
     ) -> None:
-        node_id, identity = topology.node_id, topology.identity
-        marks = Marks(node_id, addresses, store, clock)
-        liveness = Liveness(Hello(node_id, identity.incarnation), addresses, clock, marks)
+        self.epochs = Epochs(membership)
+        self._settings = settings
+        self.topology = topology = topology_of(identity, self.epochs)
+        node_id, dialled_at = identity.node_id, self._addresses()
+        marks = Marks(node_id, dialled_at, store, clock)
+        liveness = Liveness(Hello(node_id, identity.incarnation), dialled_at, clock, marks)
         endpoint = Endpoint(
             identity,
-            secret,
+            Secret(settings.auth.cluster_secret),
             Lives(store, is_asking=True),
             liveness,
             clock=clock,
             random=random,
             network=network,
         )
-        self.topology = topology
+        endpoint.carry(self.epochs)
         self._store = store
         self._node_id = node_id
         self._groups = topology.groups
-        self._others = tuple(addresses)
+        self._others = topology.others
         self._clock = clock
         self._answers: dict[str, Life] = {}
-        self._peers = Peers(endpoint, addresses)
+        self._peers = Peers(endpoint, dialled_at)
         self._door = Door(endpoint, self._others, None, self._peers.dialled_by)
+        self.epochs.follow(lambda _: self._peers.follow(self._addresses()))
+
+    def _addresses(self) -> Mapping[str, tuple[str, int]]:
+        """The members, and the nodes of the configuration, which may be all that are left of a later epoch."""
+        nodes = dict.fromkeys((*(node.node_id for node in self._settings.nodes), *self.topology.others))
+        return addresses(self._settings, self.epochs.current, (node for node in nodes if node != self.topology.node_id))
 
     def rpc(self, request: Upgraded, transport: asyncio.Transport, leftover: bytes) -> None:
         """Take over a connection on which another node wants a link (door.py)."""
@@ -120,6 +137,8 @@ class Uninitialised:
                 f"{self._node_id} asks the others whether its disks are old copies, and waits a moment for "
                 f"{', '.join(silent)}"
             )
+        if not self.topology.is_serving:
+            return f"{self._node_id} is not a member, as far as it knows; run `amberio members add` ({faults})"
         return (
             f"{self._node_id} is uninitialised: it asks the others whether its disk is new, and waits for "
             f"{', '.join(silent)}; start them, or if this disk was never used, stop this node and run it once with "
@@ -170,6 +189,8 @@ class Uninitialised:
 
     @property
     def _may_decide(self) -> bool:
+        if self.topology.epoch or not self.topology.is_serving:  # its replica sets may have been any
+            return self.topology.is_serving and all(node in self._answers for node in self._others)
         # at least one, as a node that is alone in its replica sets has no other replicas that remember it
         return bool(self._answers or not self._others) and may_decide(self._groups, self._node_id, self._answers)
 

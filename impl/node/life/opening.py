@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import AbstractAsyncContextManager, ExitStack, nullcontext, suppress
 from dataclasses import dataclass
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -12,15 +13,16 @@ import structlog
 from impl.archive.face import Archive
 from impl.archive.opening import open_archive
 from impl.archive.settings import ArchiveSettings
+from impl.cluster.handshake import NodeIdentity
 from impl.cluster.registry.embedded import Cluster
-from impl.cluster.secret import Secret
 from impl.config.settings import NodeSettings, Settings
 from impl.doors import Clock, Disk, Network, Random, RealClock, RealDisk, RealNetwork, RealRandom
 from impl.errors import ConfigError, Damaged
 from impl.model import slot_of
 from impl.node.life.birth import Uninitialised, begin_first_life, begin_life
+from impl.node.moving.record import Record
 from impl.node.request.rounds import Rounds
-from impl.node.topology import topology_of
+from impl.protocol.membership import Membership
 from impl.storage.disks import join
 from impl.storage.face import Store
 from impl.storage.layout import Layout, Lock
@@ -92,6 +94,7 @@ class Opened:
     rounds: Rounds
     room: Room
     locks: ExitStack
+    record: Record
 
 
 @dataclass(frozen=True)
@@ -107,6 +110,11 @@ class _Start:
     @property
     def me(self) -> NodeSettings:
         return self.settings.node(self.node_id)
+
+    @cached_property
+    def record(self) -> Record:
+        disks = {place.path: self.doors.disk_at(place.path) for place in self.me.disks}
+        return Record(disks, self.cluster.first_membership)
 
 
 async def open_node(
@@ -139,7 +147,13 @@ async def open_node(
         undo.pop_all()
     room = Room({store.disk: reserve for store, reserve in zip(disks.each, reserves, strict=True)})
     await room.look()
-    return Opened(store, directories, tracer, rounds, room, locks)
+    start.record.epochs.follow(partial(_note_copies, disks.each))
+    return Opened(store, directories, tracer, rounds, room, locks, start.record)
+
+
+def _note_copies(stores: Sequence[RegisterStore], membership: Membership) -> None:
+    for store in stores:
+        store.is_only_copy = membership.placement.factor == 1
 
 
 def _use_reserves(start: _Start) -> list[Reserve]:
@@ -179,6 +193,7 @@ def _open_disks(start: _Start, undo: ExitStack, *, may_lose: bool = False) -> _O
     """
     settings, cluster, me = start.settings, start.cluster, start.me
     stores = []
+    is_only_copy = start.record.epochs.current.placement.factor == 1
     for place in me.disks:
         layout = Layout(place.path)
         disk = start.doors.disk_at(layout.directory)
@@ -197,12 +212,12 @@ def _open_disks(start: _Start, undo: ExitStack, *, may_lose: bool = False) -> _O
         try:
             store = open_store()
         except Damaged as error:
-            if not may_lose or len(cluster.table[0]) == 1:
+            if not may_lose or is_only_copy:
                 raise
             log.error("a disk is damaged: the node goes on without what it held", reason=str(error))
             _move_aside(layout.database, "damaged", disk)
             store = open_store()
-        store.is_only_copy = len(cluster.table[0]) == 1
+        store.is_only_copy = is_only_copy
         undo.callback(store.abandon)
         stores.append(store)
     configured = [Configured(place.path, place.weight) for place in me.disks]
@@ -222,7 +237,7 @@ async def _open_current_disks(start: _Start, undo: ExitStack) -> _OpenedDisks:
 async def _old_copies(start: _Start, store: Store) -> Collection[int]:
     """The disks of this node that were further ahead by what other nodes last learned of them."""
     node_id = start.node_id
-    if len(start.cluster.node_ids) == 1:
+    if start.record.epochs.current.serving == (node_id,):
         return ()
     uninitialised = _uninitialised(start, store)
     try:
@@ -285,15 +300,17 @@ async def _be_born(start: _Start, disks: _OpenedDisks) -> Collection[int]:
 
 def _uninitialised(start: _Start, store: Store) -> Uninitialised:
     doors = start.doors
-    return Uninitialised(
-        topology_of(start.cluster, start.node_id, 0),
-        addresses(start.settings, start.node_id),
-        Secret(start.settings.auth.cluster_secret),
+    uninitialised = Uninitialised(
+        NodeIdentity(start.node_id, 0, start.cluster.cluster_id),
+        start.record.epochs.current,
+        start.settings,
         store,
         clock=doors.clock,
         random=doors.random,
         network=doors.network,
     )
+    uninitialised.epochs.follow(start.record.epochs.enter)
+    return uninitialised
 
 
 def initialise(
@@ -321,16 +338,6 @@ def accept_copies(settings: Settings, cluster: Cluster, node_id: str, may_migrat
         if not store.is_initialised:
             raise ConfigError(f"a disk of {node_id} is empty: nothing was put back there; start it without --restored")
         store.be_restored(store.life + 1)
-
-
-def addresses(settings: Settings, node_id: str) -> dict[str, tuple[str, int]]:
-    """The address at which to dial each of the other nodes."""
-    found = {}
-    for other in settings.nodes:
-        if other.node_id != node_id:
-            address = settings.routes.get(other.node_id, other.peer_addr)
-            found[other.node_id] = (address.host, address.port)
-    return found
 
 
 def _open_trace(start: _Start, store: Store, log: structlog.stdlib.BoundLogger) -> Tracer:

@@ -11,7 +11,7 @@ The node does not coordinate before all others have confirmed, and its replica r
 """
 
 import asyncio
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
 from typing import Final
 
 import structlog
@@ -59,6 +59,7 @@ class Rejoiner(Collector):
         timing: Timing,
     ) -> None:
         self._node_id = topology.node_id
+        self._topology = topology
         self._others = topology.others
         self._groups = topology.groups
         self._reads = topology.read_ids("b")
@@ -71,9 +72,12 @@ class Rejoiner(Collector):
         self._informed: dict[str, str] = {}
         self._limit = asyncio.Semaphore(REJOINS_AT_ONCE_MAX)
         self.rejoined = 0
+        self.keep_epoch: Callable[[], Awaitable[None]]
 
     def not_ready(self) -> str | None:
         """Why this node must not coordinate yet; None if it may."""
+        if not self._topology.is_serving:
+            return f"{self._node_id} is not a member of the cluster; use another node, or run `amberio members add`"
         missing = [node for node in self._others if node not in self._informed]
         if not self._store.behind or not missing:
             return None
@@ -81,7 +85,7 @@ class Rejoiner(Collector):
 
     def collect(self) -> Iterator[Metric]:
         """The progress of the recovery, for Prometheus."""
-        yield metrics.REJOIN_SLOTS_BEHIND.of(len(self._store.behind))
+        yield metrics.REJOIN_SLOTS_BEHIND.of(len(self._store.behind.intersection(self._topology.slots)))
         yield metrics.REJOIN_PATHS.of(self.rejoined)
 
     async def look(self) -> None:
@@ -90,7 +94,7 @@ class Rejoiner(Collector):
             return
         lose = await self.trace_loss()
         await self._inform_others(lose)
-        read = next(self._reads)
+        read, epoch = next(self._reads), self._topology.epoch
         gather = self._tracer.emit(
             events.Gather(
                 cause=tuple(event for event in self._informed.values() if event),
@@ -101,6 +105,9 @@ class Rejoiner(Collector):
             )
         )
         pages = await self._gather(read, gather)
+        await self.keep_epoch()
+        if epoch != self._topology.epoch:
+            raise NotReady("the membership has changed meanwhile")
         await self._back(read, pages)
 
     async def trace_loss(self) -> str:
@@ -141,12 +148,14 @@ class Rejoiner(Collector):
         pages: dict[str, wire.KnownPage] = {}
 
         async def ask(node: str) -> None:
-            slots = tuple(slot for slot in sorted(self._store.behind) if node in self._groups[slot].nodes)
+            held = self._store.behind.intersection(self._topology.slots)
+            slots = tuple(slot for slot in sorted(held) if node in self._groups[slot].nodes)
             if slots:
                 pages[node] = await self._take_over(node, slots, read, gather)
 
-        answers = await asyncio.gather(*(ask(node) for node in self._others), return_exceptions=True)
-        for node, answer in zip(self._others, answers, strict=True):
+        others = [node for node in self._topology.nodes if node != self._node_id]
+        answers = await asyncio.gather(*(ask(node) for node in others), return_exceptions=True)
+        for node, answer in zip(others, answers, strict=True):
             if isinstance(answer, AmberioError):
                 log.info("does not list its paths", peer=node, reason=str(answer))
             elif isinstance(answer, BaseException):
@@ -175,7 +184,7 @@ class Rejoiner(Collector):
         for slot in self._store.behind:
             group = self._groups[slot]
             counted = [pages[node] for node in group.nodes if node in pages]
-            if len(counted) < enough_others(group):
+            if self._node_id in group.nodes and not group.is_quorum(pages, enough_others):
                 away = ", ".join(node for node in group.nodes if node not in pages and node != self._node_id)
                 raise NotReady(
                     f"slot {slot} cannot be caught up without {away}; start what is down; if that lost its disk, too, "
@@ -195,7 +204,11 @@ class Rejoiner(Collector):
 
 def _lost(topology: Topology, behind: Collection[int]) -> tuple[int, ...] | None:
     """The slots that a node lost; None if it lost all that it has, and so everything it ever used."""
-    return None if set(topology.slots) <= set(behind) else tuple(sorted(behind))
+    return (
+        None
+        if len(behind) == len(topology.groups) or (not topology.epoch and set(topology.slots) <= set(behind))
+        else tuple(sorted(behind))
+    )
 
 
 def _highest(floors: Iterable[Register]) -> Register:

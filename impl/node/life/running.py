@@ -16,6 +16,7 @@ from impl.node.archiving.tiering import Tiering
 from impl.node.in_use import InUse
 from impl.node.life.wiring import Common
 from impl.node.local import Local
+from impl.node.moving.moves import Moves
 from impl.node.node import Node
 from impl.node.upkeep.garbage_collector import EndUploads, GarbageCollector
 from impl.node.upkeep.healer import Healer
@@ -48,6 +49,7 @@ class Running:
         garbage_collector: GarbageCollector,
         tiering: Tiering | None,
         *,
+        moves: Moves,
         tasks: Sequence[Closes],
         in_use: InUse,
         collectors: Sequence[Collector],
@@ -55,6 +57,7 @@ class Running:
         locks: ExitStack,
     ) -> None:
         self.node = node
+        self.moves = moves
         self.healer = healer
         self.tiering = tiering
         self.liveness = common.liveness

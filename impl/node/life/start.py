@@ -12,6 +12,7 @@ import structlog
 from prometheus_client.registry import Collector
 
 from impl.background import BackgroundMetrics, BackgroundTask, every
+from impl.cluster.handshake import NodeIdentity
 from impl.cluster.metrics import LinkMetrics
 from impl.cluster.registry.embedded import Cluster
 from impl.cluster.serving import PeerServer
@@ -33,6 +34,7 @@ from impl.node.life.rejoiner import EVERY_S as REJOIN_EVERY_S
 from impl.node.life.rejoiner import Rejoiner
 from impl.node.life.running import Running
 from impl.node.life.wiring import Common, Serving, build, gather
+from impl.node.moving.moves import Moves
 from impl.node.node import Node
 from impl.node.quorums import Quorums
 from impl.node.replica.deletions import EVERY_S as AGREE_EVERY_S
@@ -76,17 +78,17 @@ async def start_node(
     """
     doors = doors or Doors()
     opened = await open_node(settings, cluster, node_id, log, doors, may_migrate)
-    common = gather(settings, topology_of(cluster, node_id, opened.store.incarnation), opened, doors)
+    identity, epochs = NodeIdentity(node_id, opened.store.incarnation, cluster.cluster_id), opened.record.epochs
+    common = gather(settings, topology_of(identity, epochs), opened, doors)
     serving = build(common, opened.rounds)
     quorums = Quorums(common.topology, common.peers)
-    status = Status(settings.nodes, common.store, opened.room, common.liveness, common.peers, quorums)
+    status = Status(settings, common.store, opened.room, common.liveness, common.peers, quorums, epochs=epochs)
     tiering = await _tiering(common, serving) if settings.archive.kind != "none" else None
     rejoiner = _rejoiner(common, serving)
     upkeep = _upkeep(common, serving, tiering, opened.room)
     server = PeerServer(common.endpoint, common.peers, serving.replica, common.parts)
     server.on_recall = serving.leases.release
     server.on_meet = _on_meet(common, serving, upkeep)
-    serving.replica.before_reporting = upkeep.collector.quiet
     recoverer = Recoverer(common.store, serving.coordinator, common.clock)
     recovering = BackgroundTask("recovering", recoverer.look, recoverer.until_more, rests_first=True)
     rejoining = BackgroundTask("rejoining", rejoiner.look, every(common.clock, REJOIN_EVERY_S), rests_first=False)
@@ -99,6 +101,9 @@ async def start_node(
     serving.reader.on_behind, server.on_behind = upkeep.repair.is_behind, upkeep.repair.on_report
     seeing_room = BackgroundTask("room", opened.room.look, every(common.clock, ROOM_EVERY_S), rests_first=True)
     await rejoiner.trace_loss()
+    node = Node(common.topology, serving, tiering, status, common.tracer, clock=common.clock, random=doors.random)
+    moves = _moves(common, serving, upkeep, node)
+    server.on_call = moves.calls.serve
     common.peers.open()
     marking.start()
     seeing_room.start()
@@ -114,17 +119,19 @@ async def start_node(
     in_use = _in_use(common, serving, server, tiering)
     tasks = (recovering, rejoining, marking, seeing_room, *upkeep.tasks)
     of_archive = (*tiering.tasks, tiering.importer.task) if tiering is not None else ()
+    collectors = _collectors(common, serving, upkeep, tiering)
     return Running(
         common,
-        Node(common.topology, serving, tiering, status, common.tracer, clock=common.clock, random=doors.random),
+        node,
         server,
         upkeep.healer,
         upkeep.gc,
         tiering,
-        tasks=(*tasks, upkeep.repair, serving.leases, serving.replica),
+        moves=moves,
+        tasks=(moves, *tasks, upkeep.repair, serving.leases, serving.replica),
         in_use=in_use,
-        collectors=(rejoiner, recoverer, quorums, opened.room, in_use, *_collectors(common, serving, upkeep, tiering)),
-        background=BackgroundMetrics((*tasks, *of_archive)),
+        collectors=(rejoiner, recoverer, quorums, opened.room, in_use, moves, *collectors),
+        background=BackgroundMetrics((*tasks, *of_archive, *moves.tasks)),
         locks=opened.locks,
     )
 
@@ -146,6 +153,7 @@ def _rejoiner(common: Common, serving: Serving) -> Rejoiner:
         common.topology, common.store, serving.coordinator, common.peers, common.tracer, timing=common.timing
     )
     serving.coordinator.not_ready = rejoiner.not_ready
+    rejoiner.keep_epoch = common.record.keep
     return rejoiner
 
 
@@ -255,12 +263,31 @@ def _upkeep(common: Common, serving: Serving, tiering: Tiering | None, room: Roo
     return _Upkeep(healer, repair, collector, agreement, gc, scrubber, row_scrubber, tasks)
 
 
+def _forget_replies(serving: Serving, upkeep: _Upkeep) -> None:
+    for counting in (serving.coordinator, serving.reader, serving.lister, upkeep.collector, upkeep.agreement):
+        counting.forget_replies()
+
+
+def _moves(common: Common, serving: Serving, upkeep: _Upkeep, node: Node) -> Moves:
+    """The changes of membership; from here on, the node follows them."""
+
+    async def before_reporting() -> None:
+        await common.record.keep()
+        await upkeep.collector.quiet()
+
+    serving.replica.before_reporting = before_reporting
+    upkeep.collector.is_settled = lambda: common.record.is_kept and common.record.epochs.current.is_settled
+    moves = Moves(common, serving, node, before_reporting)
+    moves.epochs.follow(lambda _: _forget_replies(serving, upkeep))
+    moves.epochs.follow(moves.follow)
+    return moves
+
+
 def _on_meet(common: Common, serving: Serving, upkeep: _Upkeep) -> Callable[[str, str, tuple[int, ...] | None], str]:
     """The handler for another node's lost disk: discard all replies so far, and trace it (spec: Meet)."""
 
     def discard_replies(node: str, cause: str, slots: tuple[int, ...] | None) -> str:
-        for counting in (serving.coordinator, serving.reader, serving.lister, upkeep.collector, upkeep.agreement):
-            counting.forget_replies()
+        _forget_replies(serving, upkeep)
         causes = (cause,) if cause else ()
         return common.tracer.emit(
             events.Meet(cause=causes, of=node, slots=slots, total_slots=len(common.topology.groups))

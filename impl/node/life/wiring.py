@@ -12,8 +12,10 @@ from impl.cluster.secret import Secret
 from impl.cluster.wire import Hello
 from impl.config.settings import Settings
 from impl.doors import Clock
-from impl.node.life.opening import Doors, Opened, addresses
+from impl.node.life.opening import Doors, Opened
 from impl.node.limits import Memory, Timing
+from impl.node.moving.addresses import addresses
+from impl.node.moving.record import Record
 from impl.node.node import Requests
 from impl.node.replica.grants import Grants
 from impl.node.replica.naming import Naming
@@ -46,6 +48,7 @@ class Common:
     endpoint: Endpoint
     marks: Marks
     peers: Peers
+    record: Record
 
     @property
     def clock(self) -> Clock:
@@ -58,7 +61,7 @@ class Common:
 
 def gather(settings: Settings, topology: Topology, opened: Opened, doors: Doors) -> Common:
     node_id = topology.node_id
-    dialled_at = addresses(settings, node_id)
+    dialled_at = addresses(settings, opened.record.epochs.current, topology.others)
     marks = Marks(node_id, dialled_at, opened.store, doors.clock, partial(may_count, topology.groups, node_id))
     endpoint = Endpoint(
         topology.identity,
@@ -70,6 +73,7 @@ def gather(settings: Settings, topology: Topology, opened: Opened, doors: Doors)
         network=doors.network,
         before_bytes=opened.tracer.flush,
     )
+    endpoint.carry(opened.record.epochs)
     parts = PartStore(
         Dealt(opened.directories),
         doors.disk,
@@ -86,6 +90,7 @@ def gather(settings: Settings, topology: Topology, opened: Opened, doors: Doors)
         endpoint=endpoint,
         marks=marks,
         peers=Peers(endpoint, dialled_at),
+        record=opened.record,
     )
 
 
@@ -127,7 +132,13 @@ def build(common: Common, rounds: Rounds) -> Serving:
     lister = Lister(topology, store, reader, peers, tracer, timing=timing)
     leases = ReadLeases(partial(reader.known, with_lease=limits.read_leases), clock)
     grants = _grants(common, leases)
-    replica.grant, naming.recalled = grants.grant, grants.recalled
+    # after a restart, a node recalls leases from the members of the epoch that it has recorded
+    replica.grant = lambda path, holder: common.record.is_kept and grants.grant(path, holder)
+    naming.recalled = grants.recalled
+    replica.is_foreign, naming.epoch = topology.is_foreign, lambda: topology.epoch
+    uploads.current = lambda slot, group: topology.groups[slot]
+    common.record.epochs.follow(lambda membership: grants.admit(membership.nodes()))
+    common.record.epochs.follow(lambda _: lister.follow())
     return Serving(coordinator, reader, lister, uploads, leases, naming, replica)
 
 

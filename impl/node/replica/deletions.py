@@ -42,6 +42,7 @@ class DeletionAgreement:
     ) -> None:
         self._node_id = topology.node_id
         self._locate = topology.locate
+        self._is_foreign = topology.is_foreign
         self._store = store
         self._peers = peers
         self._clock = clock
@@ -99,6 +100,7 @@ class DeletionAgreement:
 
     async def _agreed(self, page: Sequence[tuple[str, Ballot]]) -> list[tuple[str, Ballot]]:
         """Those deletions that a write quorum has accepted at the same ballot."""
+        page = [row for row in page if not self._is_foreign(row[0])]
         epoch = self._reply_epoch
         needed = {path: self._locate(path)[1].write_quorum - 1 for path, _ in page}
         by_node: dict[str, list[tuple[str, Ballot]]] = {}

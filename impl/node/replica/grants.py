@@ -36,6 +36,10 @@ class Grants:
         self._granted_s: OrderedDict[str, dict[str, float]] = OrderedDict()
         self._changes: Counter[str] = Counter()
 
+    def admit(self, nodes: Collection[str]) -> None:
+        """Grant leases to these nodes, too; like all, they are assumed to have had them at the start."""
+        self._assumed_s |= dict.fromkeys(nodes, min(self._assumed_s.values(), default=0.0))
+
     def grant(self, path: str, holder: str) -> bool:
         """Grant a lease of the register as it is now, unless it is about to change (spec: Grant)."""
         self._forget_expired()

@@ -78,6 +78,7 @@ class Naming:
         self._locate = locate
         self._clock = clock
         self.recalled: Callable[[str], AbstractAsyncContextManager[None]] = lambda path: nullcontext()
+        self.epoch: Callable[[], int] = lambda: 0
         self.source: Callable[[str, Head], Source | None] = lambda path, head: None
 
     def held(
@@ -92,7 +93,17 @@ class Naming:
         parts: AbstractAsyncContextManager[None] = nullcontext()
         if head is not None and names_parts(path, head):
             parts = self._with_parts(path, head, looks, may_be_lost)
-        return self._without_leases(path, parts) if path.startswith(LEASED) else parts
+        waits = self._without_leases(path, parts) if path.startswith(LEASED) else parts
+        return waits if isinstance(waits, nullcontext) else self._in_one_epoch(waits)
+
+    @asynccontextmanager
+    async def _in_one_epoch(self, waits: AbstractAsyncContextManager[None]) -> AsyncIterator[None]:
+        """While a head waits, its slot may move away."""
+        epoch = self.epoch()
+        async with waits:
+            if epoch != self.epoch():
+                raise NotReady("the membership has changed meanwhile")
+            yield
 
     @asynccontextmanager
     async def _without_leases(self, path: str, parts: AbstractAsyncContextManager[None]) -> AsyncIterator[None]:

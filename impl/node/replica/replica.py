@@ -41,6 +41,7 @@ class Replica:
     def __init__(self, store: ReplicaState, tracer: Tracer, naming: Naming, total_slots: int) -> None:
         self.before_reporting: Callable[[], Awaitable[None]] = _at_once
         self.grant: Callable[[str, str], bool] = lambda path, holder: False
+        self.is_foreign: Callable[[str], bool] = lambda path: False
         self._store = store
         self._naming = naming
         self._accepting: dict[asyncio.Task[None], None] = {}
@@ -53,7 +54,7 @@ class Replica:
     def handle(self, request: Request, respond: Respond) -> None:
         """Answer one request of a coordinator, this node's or another's; `respond` is called exactly once."""
         if self._is_behind(request.path):
-            respond(Failure("behind", "this replica lost its disk, and does not vote before it has caught up"))
+            respond(Failure("behind", "this node does not hold the slot, or lost its disk and has not caught up"))
             return
         if isinstance(request, Read):
             self._read(request, respond)
@@ -78,6 +79,8 @@ class Replica:
         """Accept a head once its parts are here, and its read leases have ended."""
         decide = partial(on_accept, request=request)
         try:
+            if self.is_foreign(request.path):
+                raise NotReady("the slot has just moved away")
             async with self._naming.held(request.path, request.head, LOOKS):
                 committed = await self._store.apply(request.path, self._slot_of(request.path), decide)
         except Exception as error:  # the coordinator must get an answer, whatever went wrong
@@ -161,6 +164,8 @@ class Replica:
         return wire.KnownPage(event, paths, next_after, self._store.floors(request.slots))
 
     def _is_behind(self, path: str) -> bool:
+        if self.is_foreign(path):
+            return True
         behind = self._store.behind
         return bool(behind) and self._slot_of(path) in behind
 

@@ -28,6 +28,7 @@ from impl.protocol.change import READ, Change, Result, apply, described
 from impl.protocol.events import Outcome
 from impl.protocol.messages import Accept, Failure, Prepare, Refusal, Reply, Request, State
 from impl.protocol.proposer import (
+    JointTally,
     Proposal,
     Tally,
     highest_accepted,
@@ -82,6 +83,7 @@ class _Operation:
         self.highest = NO_BALLOT
         self.full_disks = 0
         self.reply_epoch = 0
+        self.epoch = 0
 
 
 class Coordinator:
@@ -102,6 +104,7 @@ class Coordinator:
         timing: Timing,
     ) -> None:
         self._node_id = topology.node_id
+        self._topology = topology
         self._locate = topology.locate
         self._store = store
         self._replica = replica
@@ -118,6 +121,7 @@ class Coordinator:
         self._reply_epoch = 0
         self.not_ready: Callable[[], str | None] = lambda: None
         self.knows_its_claims: Callable[[], bool] = lambda: True
+        self.drop_lost: Callable[[str], Awaitable[None]]
         self.on_deleted: Callable[[str, Ballot], None] = lambda path, ballot: None
 
     def forget_replies(self) -> None:
@@ -152,15 +156,46 @@ class Coordinator:
 
         Raises NoQuorum, NotReady if a part cannot be fetched that may still exist, BadBytes if no other has a replica.
         """
+        if self._topology.is_foreign(path):
+            await self.drop_lost(path)
+            return False
+        return await self._in_turn(path, self._rejoin)
+
+    async def receive(self, path: str) -> Head | None:
+        """Have a path's head chosen again, and accepted here, as its slot moves to this node. Raises AmberioError."""
+        return await self._in_turn(path, self._receive)
+
+    async def _in_turn(self, path: str, attempt: Callable[[_Operation], Awaitable[Came]]) -> Came:
         slot, group = self._locate(path)
         operation = _Operation(path, slot, group, READ, self._clock.monotonic_s() + self._timing.request_s)
         await self._queues.take(path)
         try:
-            return await self._until(operation, self._rejoin)
+            return await self._until(operation, attempt)
         finally:
             self._queues.give_back(path)
 
+    async def _receive(self, operation: _Operation) -> Head | None:
+        path, operation.reply_epoch = operation.path, self._reply_epoch
+        self._leases.take(path)
+        ballot = await self._rounds.fresh(max(operation.highest, (await self._store.read(path)).promised))
+        states = await self._prepare(operation, ballot)
+        head = (await self._propose(operation, ballot, states)).result.head
+        self._leases.take(path)  # it would only displace those of clients
+        # the quorum need not include this node, which may still be writing, or fetching parts
+        while (own := await self._store.read(path)).accepted < ballot:
+            if own.promised > ballot:
+                raise _Lost(own.promised)
+            if self._clock.monotonic_s() >= operation.deadline_s:
+                raise NotReady("it is not stored here: the disk is full, or a part cannot be had")
+            self._check_epoch(operation)
+            await self._clock.sleep(self._timing.backoff_first_s)
+        self._check_epoch(operation)
+        records.take_over(self._store, path, operation.slot, states.values())
+        return head
+
     async def _rejoin(self, operation: _Operation) -> bool:
+        if self._topology.is_foreign(operation.path):
+            raise NotReady(f"the slot of {operation.path!r} has moved away")
         path, group = operation.path, operation.group
         above = operation.highest
         try:
@@ -196,6 +231,7 @@ class Coordinator:
             raise _failed(operation)  # its time ran out in the queue, and an attempt would only delay others
         backoff_s = self._timing.backoff_first_s
         while True:
+            operation.epoch, operation.group = self._topology.epoch, self._topology.groups[operation.slot]
             try:
                 return await attempt(operation)
             except _Lost as lost:
@@ -230,8 +266,11 @@ class Coordinator:
     async def _prepare(self, operation: _Operation, ballot: Ballot, is_lost: bool = False) -> dict[str, State]:
         """The states of a read quorum that has promised this ballot; of enough others if our own register is lost."""
         group, nodes = operation.group, operation.group.nodes
-        event = self._tracer.emit(_preparing(operation.path, group, ballot))
+        self._check_epoch(operation)
+        event = self._tracer.emit(_preparing(operation.path, group.source, ballot))
         tally = Tally(group, ballot, enough_others(group) if is_lost else group.read_quorum, "prepare")
+        if group.sides:
+            tally = JointTally(group, ballot, enough_others if is_lost else lambda side: side.read_quorum, "prepare")
         if is_lost:
             nodes = tuple(node for node in nodes if node != self._node_id)
             tally.add(self._node_id, NotReady("it lost this register"))
@@ -258,12 +297,17 @@ class Coordinator:
             )
         )
         tally = Tally(operation.group, ballot, operation.group.write_quorum, "accept")
+        if operation.group.sides:
+            tally = JointTally(operation.group, ballot, lambda side: side.write_quorum, "accept")
         return await self._accept(operation, proposal, tally, event, operation.group.nodes)
 
     async def _claim(self, operation: _Operation) -> Chosen | None:
         """Propose at the register's lowest ballot; None if our own replica is not virgin, or lacks parts."""
+        if not operation.group.is_claimable:
+            return None
         ballot = Ballot(0, self._node_id)
         following = await self._rounds.fresh(operation.highest)
+        self._check_epoch(operation)
         result = apply(operation.change, None)
         decide = partial(
             on_claim,
@@ -322,8 +366,14 @@ class Coordinator:
         if operation.reply_epoch != self._reply_epoch:
             raise _Lost(NO_BALLOT)
 
+    def _check_epoch(self, operation: _Operation) -> None:
+        """An attempt belongs to one epoch of the membership: it sends nothing in a later one."""
+        if operation.epoch != self._topology.epoch:
+            raise _Lost(NO_BALLOT)
+
     async def _ask(self, operation: _Operation, request: Request, tally: Tally, nodes: tuple[str, ...]) -> bool:
         """Send to each of `nodes`, which may include this one, and count answers; True if enough took the step."""
+        self._check_epoch(operation)
         self.metrics.rounds[type(request)] += 1
         # our own replica may have taken the step already, and may suffice
         is_decided = len(tally.taken) >= tally.needed
@@ -368,4 +418,6 @@ def _lost(operation: _Operation, tally: Tally) -> _Lost:
     """Too few replicas took a step. If full disks are the reason, note it, as a retry would fail in the same way."""
     full = sum(isinstance(failure, Failure) and failure.reason == "disk_full" for failure in tally.failures.values())
     operation.full_disks = full if len(operation.group.nodes) - full < tally.needed else 0
+    if operation.group.sides and operation.group.is_quorum(set(operation.group.nodes).difference(tally.failures)):
+        operation.full_disks = 0
     return _Lost(tally.highest)

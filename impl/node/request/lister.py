@@ -30,7 +30,7 @@ from impl.node.replica.replica import answer_scan, refuse_if_behind
 from impl.node.request.reader import Reader
 from impl.node.topology import Topology
 from impl.protocol.messages import State
-from impl.protocol.proposer import ReadTally
+from impl.protocol.proposer import read_tally
 from impl.storage.face import Lists
 from impl.trace import Tracer
 
@@ -85,9 +85,7 @@ class Lister:
         timing: Timing,
     ) -> None:
         self._node_id = topology.node_id
-        self._nodes = tuple(topology.nodes)
-        self._replica_sets = {frozenset(group.nodes) for group in topology.groups}
-        self._holds_all = len(topology.slots) == len(topology.groups)
+        self._topology = topology
         self._locate = topology.locate
         self._store = store
         self._peers = peers
@@ -95,6 +93,19 @@ class Lister:
         self._reader = reader
         self._timing = timing
         self._reply_epoch = 0
+        self.follow()
+
+    def follow(self) -> None:
+        """Take the replica sets of the topology's epoch."""
+        topology = self._topology
+        self._nodes = tuple(topology.nodes)
+        self._replica_sets = set(topology.groups)
+        is_moving = any(group.sides for group in self._replica_sets)
+        self._holds_all = len(topology.slots) == len(topology.groups) and not is_moving
+        # so many replicas are both a read and a write quorum of any path
+        self._quorum = max(group.both_quorums() for group in self._replica_sets)
+        everywhere = {node for node in self._nodes if all(node in group.nodes for group in self._replica_sets)}
+        self._has_only_own = everywhere if topology.epoch else set(self._nodes)
 
     def forget_replies(self) -> None:
         """Ignore all replies so far: a node lost its disk, and may have sent some of them (spec: Meet)."""
@@ -185,19 +196,21 @@ class Lister:
         except AmberioError as error:
             return node, error
         until = rows.end.encode() if rows.has_more else None
+        if node not in self._has_only_own:
+            rows = self._held_by(node, rows)
         ballots = {path: register.accepted for path, register in rows.registers}
         registers = dict(rows.registers) if scan.with_heads else {}
         return node, _Answer(registers, rows.deletions, until, scan.with_tombstones, rows.event, ballots)
 
+    def _held_by(self, node: str, rows: Rows) -> Rows:
+        """The rows without those of slots that have moved away from the node."""
+        registers = [row for row in rows.registers if node in self._locate(row[0])[1].nodes]
+        deletions = [row for row in rows.deletions if node in self._locate(row[0])[1].nodes]
+        return msgspec.structs.replace(rows, registers=registers, deletions=deletions)
+
     def _suffices(self, answers: dict[str, _Answer]) -> bool:
         """Has a quorum of every replica set answered? Many nodes may be missing, if they share none: a whole rack."""
-        return min(len(nodes & answers.keys()) for nodes in self._replica_sets) >= self._quorum
-
-    @property
-    def _quorum(self) -> int:
-        """The number of replicas that forms both a read and a write quorum of any path."""
-        group = self._locate("")[1]
-        return max(group.write_quorum, group.read_quorum)
+        return all(group.is_quorum(answers) for group in self._replica_sets)
 
     async def _take_deletions(self, answers: dict[str, _Answer], horizon: bytes | None) -> set[str]:
         """The paths whose deletion is chosen, as a quorum reports it alike.
@@ -289,7 +302,7 @@ class Lister:
 def _alike(answers: Collection[_Answer], quorum: int) -> dict[str, Head | None]:
     """The objects that a quorum reports at one ballot, if an answer has their heads (spec: MayList).
 
-    Only replicas of a path have a row for it. This is what `_agreed` would find, at a fraction of its cost.
+    Only the answers of its replicas have a path. This is what `_agreed` would find, at a fraction of its cost.
     """
     first = max(answers, key=lambda answer: len(answer.registers))
     found: Iterable[tuple[str, Register]]
@@ -303,7 +316,7 @@ def _alike(answers: Collection[_Answer], quorum: int) -> dict[str, Head | None]:
 
 
 def _agreed(group: ReplicaSet, path: str, answers: dict[str, _Answer]) -> tuple[bool, Head | None]:
-    tally = ReadTally(group)
+    tally = read_tally(group)
     for node in group.nodes:
         answer = answers.get(node)
         if answer is None:

@@ -22,7 +22,7 @@ from impl.protocol import events
 from impl.protocol.acceptor import known
 from impl.protocol.change import READ
 from impl.protocol.messages import Read, Reply, State
-from impl.protocol.proposer import ReadTally
+from impl.protocol.proposer import ReadTally, read_tally
 from impl.trace import Tracer
 
 AGAIN_S: Final = (0.005, 0.02)
@@ -85,15 +85,16 @@ class Reader:
         read = next(self._reads)
         tally = await self._ask(path, group, read, holder)
         for wait_s in AGAIN_S:
-            if tally.decided is not None or tally.reports < group.read_quorum:
+            if tally.decided is not None or tally.reports < group.source.read_quorum:
                 break
             await self._clock.sleep(wait_s)
+            _, group = self._locate(path)
             read = next(self._reads)
             tally = await self._ask(path, group, read, holder)
         if tally.decided is None:
             return await self._full_round(path, began_s)
         accepted, agreeing = tally.decided
-        event = self._trace(path, group, read, accepted, agreeing) if self._tracer.enabled else ""
+        event = self._trace(path, group.source, read, accepted, agreeing) if self._tracer.enabled else ""
         whole = agreeing.get(self._node_id) or await self._whole(path, accepted, agreeing)
         if whole is None:
             return await self._full_round(path, began_s)
@@ -114,7 +115,7 @@ class Reader:
         If a node lost its disk meanwhile, its vote may be among those counted, and gone: the tally is empty then.
         """
         epoch = self._reply_epoch
-        tally = ReadTally(group)
+        tally = read_tally(group)
         deciding = Deciding(self._peers, group.nodes, group.read_quorum, self._timing.last_s)
         early: list[tuple[str, Reply | AmberioError]] = []
 

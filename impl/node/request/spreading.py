@@ -71,7 +71,8 @@ class Spreading:
             self._begin(self._put_at(node, slot, digest, chunks, size_bytes, under_way)): node for node in group.nodes
         }
         try:
-            await self._quorum(group, tuple(sending))
+            for side in group.sides or (group,):
+                await self._quorum(side, [task for task, node in sending.items() if node in side.nodes])
         finally:
             for task, node in sending.items():
                 if node not in under_way:

@@ -98,6 +98,8 @@ class Uploads:
         self._timing = timing
         self._object_bytes_max = object_bytes_max
         self._prefer = prefer
+        self.current: Callable[[int, ReplicaSet], ReplicaSet] = lambda slot, group: group
+        """The replica set that a slot has by now: it may move while a body is on its way."""
         self._spreading = Spreading(self._put_at, timing.part_s)
         self._write_room = Room(memory.uploads_bytes_max, "uploads")
         self._read_room = Room(memory.downloads_bytes_max, "downloads")
@@ -120,7 +122,10 @@ class Uploads:
         """
 
         async def put(digest: str, chunks: Sequence[bytes], size_bytes: int) -> None:
-            await self._spreading.put(slot, group, digest, chunks, size_bytes)
+            stored_on = None
+            while stored_on != (now := self.current(slot, group)):
+                await self._spreading.put(slot, now, digest, chunks, size_bytes)
+                stored_on = now
 
         cutter = Cutter(self._write_room, self._timing.request_s, put, inline_bytes_max)
         try:
@@ -194,10 +199,16 @@ class Uploads:
             finally:
                 loan.give_back()
 
+    async def spread_again(self, slot: int, group: ReplicaSet, ref: PartRef) -> None:
+        """Send a part from any replica that has it to all of them. Raises BadBytes, NoQuorum, DiskFull."""
+        part = await self._part(slot, group, ref, None)
+        await self._spreading.put(slot, group, ref.digest, [part], len(part))
+
     async def _part(
         self, slot: int, group: ReplicaSet, ref: PartRef, source: Source | None, must_keep: bool = False
     ) -> bytes:
         """One part, verified: from our own disk, else from a replica or `source`, and then stored here, too."""
+        group = self.current(slot, group)
         reasons = []
         is_lost = True
         if self._node_id in group.nodes:

@@ -20,9 +20,9 @@ TOPOLOGY = Topology(NodeIdentity("n1", 0, "c0ffee"), ("n1", "n2", "n3", "n4"), G
 
 
 @pytest.mark.parametrize(
-    ("reported", "life", "behind"), [((), 1, ()), ((0, 0), 1, ()), ((0, 1), 2, (0, 2, 3)), ((4, 3), 5, (0, 2, 3))]
+    ("reported", "life", "behind"), [((), 1, ()), ((0, 0), 1, ()), ((0, 1), 2, (0, 1, 2, 3)), ((4, 3), 5, (0, 1, 2, 3))]
 )
-def test_an_empty_disk_begins_the_life_after_all_reported_ones_and_has_lost_all_its_slots(
+def test_an_empty_disk_begins_the_life_after_all_reported_ones_and_has_lost_all_slots_it_may_have(
     tmp_path: Path, reported: tuple[int, ...], life: int, behind: tuple[int, ...]
 ) -> None:
     store = RegisterStore(tmp_path / "registers.db", 0)
@@ -56,7 +56,7 @@ def test_beside_a_disk_that_knows_a_later_life_than_the_others_a_new_one_begins_
         store.abandon()
     (configured[1].path / "registers.db").rename(tmp_path / "lost")
     node, stores = opened()
-    lost = frozenset(slot for slot in (0, 2, 3) if node.is_lost(slot))
+    lost = frozenset(slot for slot in (0, 1, 2, 3) if node.is_lost(slot))
     begin_life(node, TOPOLOGY, (1, 0))
     assert (node.life, node.behind) == (4, lost)
     for store in stores:

@@ -109,7 +109,7 @@ class GarbageCollector(Collector):
         self._is_full = is_full
         self._groups = topology.groups
         self._locate = topology.locate
-        self._slots = topology.slots
+        self._slots = topology.stored_slots
         self._store = store
         self._parts = parts
         self._lister = lister

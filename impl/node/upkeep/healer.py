@@ -17,7 +17,7 @@ from prometheus_client.registry import Collector
 
 from impl import metrics
 from impl.cluster.peers import Peers
-from impl.errors import AmberioError, InvalidArgument, PeerError, RegisterLost
+from impl.errors import AmberioError, InvalidArgument, NotReady, PeerError, RegisterLost
 from impl.model import Ballot
 from impl.node.limits import Timing
 from impl.node.replica import records
@@ -74,6 +74,7 @@ class Healer:
         timing: Timing,
     ) -> None:
         self._node_id = topology.node_id
+        self._topology = topology
         self._others = topology.others
         self._groups = topology.groups
         self._locate = topology.locate
@@ -88,7 +89,7 @@ class Healer:
 
     async def look(self) -> None:
         """Compare with every other node; one that cannot be reached is retried in the next pass."""
-        for node in self._others:
+        for node in tuple(self._others):
             try:
                 found = await self.compare(node)
             except AmberioError as error:
@@ -175,10 +176,12 @@ class Healer:
 
     async def _adopt(self, node: str, path: str) -> bool:
         """Adopt what `node` has; False if that is only a tombstone, and we need none."""
-        read = next(self._reads)
+        read, epoch = next(self._reads), self._topology.epoch
         found = await self._ask(node, path, read)
         if needs_no_tombstone(await self._store.read(path), found):
             return False
+        if epoch != self._topology.epoch or self._topology.is_foreign(path):
+            raise NotReady("the membership has changed meanwhile")
         slot, _ = self._locate(path)
         decide = partial(on_adopt, path=path, read=read, found=found)
         async with self._naming.held(path, found.head):

@@ -104,6 +104,8 @@ class TombstoneCollector:
         self._seen_s: dict[str, tuple[Ballot, float]] = {}
         self.total = Collected()
         self._reply_epoch = 0
+        self.is_settled: Callable[[], bool] = always
+        """Has the node recorded an epoch in which no move can begin? Else one that is not asked may have a path."""
         self._forgetting = 0
         self._quiet = asyncio.Event()
         self._quiet.set()
@@ -165,6 +167,8 @@ class TombstoneCollector:
 
     async def _forget(self, path: str, accepted: Ballot) -> bool:
         slot, group = self._locate(path)
+        if not self.is_settled() or self._node_id not in group.nodes:
+            return False
         epoch = self._reply_epoch
         if (await self._store.read(path)).accepted != accepted:
             return False  # written since the scan: a newer tombstone has its own grace time

@@ -1,0 +1,101 @@
+"""Changes of membership, their progress, and the durability ledger (docs/membership.md)."""
+
+from contextlib import suppress
+
+import msgspec
+
+from impl.api.admin.endpoints import endpoint
+from impl.api.admin.relay import OfNode
+from impl.errors import AmberioError, NeverWritten
+from impl.node.moving.calls import Progress
+from impl.node.moving.changes import MembershipChange, PaceChange, Plan
+from impl.node.moving.ledger import Durability, Entry, Survives
+from impl.node.moving.moves import Moves
+from impl.protocol.membership import Member, Pace, receivers
+
+
+class MemberStatus(msgspec.Struct, frozen=True):
+    """A member, the slots that it holds, and those that it copies in this move. `progress` is null if it is down."""
+
+    member: Member
+    slots: int
+    receiving: int
+    progress: Progress | None
+
+
+class MembershipStatus(msgspec.Struct, frozen=True):
+    """The membership as the node `seen_from` knows it. It `is_settled` if nothing is left that can move."""
+
+    seen_from: str
+    epoch: int
+    is_settled: bool
+    slots_moving: int
+    factor: int
+    write_quorum: int
+    pace: Pace
+    members: list[MemberStatus]
+
+
+class OfPath(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """An object: bucket/key."""
+
+    path: str
+
+
+class ObjectDurability(msgspec.Struct, frozen=True):
+    """The copies of an object, and the losses that it survives."""
+
+    copies: Entry
+    survives: Survives
+
+
+class MembershipAdmin:
+    """These operations at one node."""
+
+    def __init__(self, node_id: str, moves: Moves) -> None:
+        self._node_id = node_id
+        self._moves = moves
+
+    @endpoint("GET", "/membership", "GetMembership")
+    async def status(self) -> MembershipStatus:
+        """The epoch, all nodes that ever were members, and how far a move has come. It needs no quorum."""
+        with suppress(AmberioError):
+            await self._moves.register.read()
+        progress, now = await self._moves.changes.progress(), self._moves.epochs.current
+        held = [node for group in now.groups for node in group.source.nodes]
+        coming = [node for group in now.groups for node in receivers(group)]
+        members = [
+            MemberStatus(each, held.count(each.node), coming.count(each.node), progress.get(each.node))
+            for each in now.members
+        ]
+        return MembershipStatus(
+            self._node_id, now.epoch, now.is_settled, now.slots_moving, now.factor, now.write_quorum, now.pace, members
+        )
+
+    @endpoint("POST", "/membership", "ChangeMembership")
+    async def change(self, asked: MembershipChange) -> Plan:
+        """Add, remove or replace nodes, declare them dead, or change weights, racks or replication."""
+        return await self._moves.changes.change(asked)
+
+    @endpoint("PUT", "/membership/pace", "PutMovePace")
+    async def set_pace(self, asked: PaceChange) -> Pace:
+        """Limit, pause or resume moves, or have nodes declared dead that are down for long."""
+        return (await self._moves.changes.set_pace(asked)).pace
+
+    @endpoint("POST", "/nodes/{node}/durability", "CountDurability")
+    async def count(self, asked: OfNode) -> Durability:
+        """Have a node begin to verify all copies of all objects, unless it is doing so."""
+        return self._moves.count_copies()
+
+    @endpoint("GET", "/nodes/{node}/durability", "GetDurability")
+    async def counted(self, asked: OfNode) -> Durability:
+        """A node's last count of verified copies, as far as it has come."""
+        return self._moves.ledger.latest
+
+    @endpoint("GET", "/durability/object", "GetObjectDurability")
+    async def of_object(self, asked: OfPath) -> ObjectDurability:
+        """Verify all copies of one object, with all its versions."""
+        entry = await self._moves.ledger.of_path(asked.path)
+        if entry is None:
+            raise NeverWritten(f"there is no object {asked.path[:200]!r}; name one as bucket/key")
+        return ObjectDurability(entry, self._moves.ledger.survives(entry))

@@ -1,0 +1,174 @@
+"""`amberio members`: nodes come and go, and slots move (docs/membership.md)."""
+
+from typing import Annotated
+
+import msgspec
+import typer
+
+from impl.api.admin.membership import MembershipStatus, MemberStatus
+from impl.cli.declaring import command, group
+from impl.cli.nodes import NodeId, wait_until
+from impl.cli.output import size, table
+from impl.cli.session import CommandError, Session
+from impl.cli.values import parse_duration, parse_size
+
+DryRun = Annotated[bool, typer.Option("--dry-run", help="Only say what would move.")]
+Address = Annotated[str | None, typer.Option(metavar="HOST:PORT", help="Its advertise_addr; a new node needs one.")]
+PeerAddress = Annotated[str | None, typer.Option(metavar="HOST:PORT", help="Its port for nodes, if it has one.")]
+Rack = Annotated[str | None, typer.Option(help="Its failure domain; a new node has its own.")]
+Weight = Annotated[float | None, typer.Option(help="Its share of the slots, relative to others; a new node has 1.")]
+
+app = group("Add, remove and replace nodes, and follow the moves of their slots.")
+
+
+def membership(session: Session) -> MembershipStatus:
+    """The present membership."""
+    return msgspec.convert(session.admin("GET", "/membership"), MembershipStatus)
+
+
+@command(app, "members status")
+def status(session: Session) -> None:
+    """Show all members, and how far a move has come. Ends with 1 while slots are not where they belong."""
+    found = membership(session)
+    pace, present = found.pace, [each for each in found.members if each.member.state != "removed"]
+    notes = [
+        f"{each.member.node}: {text}"
+        for each in present
+        for text in ((each.progress.trouble, each.progress.waits_for) if each.progress else ("does not answer",))
+        if text
+    ]
+    stuck = [each.member.node for each in present if found.is_settled and each.member.state != "active"]
+    session.show(
+        found,
+        f"epoch {found.epoch}: {'settled' if found.is_settled else f'{found.slots_moving} slots are moving'}; "
+        f"{found.factor} replicas, write quorum {found.write_quorum}",
+        f"moves: {'paused' if pace.is_paused else f'up to {size(pace.bytes_per_s)}/s for each node'}; a node that is "
+        f"down is {f'declared dead after {pace.dead_after_s:g} s' if pace.dead_after_s else 'waited for'}\n",
+        table(("node", "state", "rack", "weight", "slots", "receiving", "copied"), [_row(each) for each in present]),
+        *notes,
+        *(f"{node}: no node can take its slots; add one" for node in stuck),
+    )
+    raise typer.Exit(0 if found.is_settled and not stuck else 1)
+
+
+@command(app, "members wait")
+def wait(
+    session: Session, timeout: Annotated[float, typer.Option(metavar="SECONDS", help="When to give up.")] = 86_400.0
+) -> None:
+    """Wait until all slots have moved, and their new copies are verified."""
+    wait_until("all slots have moved", lambda: membership(session).is_settled, timeout)
+    status(session)
+
+
+@command(app, "members add n4 --address 10.0.0.4:8080 --rack d")
+def add(
+    session: Session,
+    node: NodeId,
+    *,
+    address: Address = None,
+    peer_address: PeerAddress = None,
+    rack: Rack = None,
+    weight: Weight = None,
+    dry_run: DryRun = False,
+) -> None:
+    """Add a node, or take one back that is leaving, dead or removed. Slots move to it once it runs."""
+    added = {"node": node, "state": "active", "address": address, "peer_address": peer_address}
+    _change(session, dry_run, nodes=[{**added, "rack": rack, "weight": weight}])
+
+
+@command(app, "members remove n2")
+def remove(session: Session, node: NodeId, dry_run: DryRun = False) -> None:
+    """Move all slots away from a node, and then remove it. Keep it running until then."""
+    _change(session, dry_run, nodes=[{"node": node, "state": "leaving"}])
+
+
+@command(app, "members dead n2")
+def dead(session: Session, node: NodeId, dry_run: DryRun = False) -> None:
+    """Declare a node dead: nobody waits for it any more, and its slots are copied from their other replicas."""
+    _change(session, dry_run, nodes=[{"node": node, "state": "dead"}])
+
+
+@command(app, "members replace n2 n4 --address 10.0.0.4:8080 --dead")
+def replace(
+    session: Session,
+    node: NodeId,
+    new: Annotated[str, typer.Argument(help="The id of the node that takes its place.")],
+    *,
+    address: Address = None,
+    peer_address: PeerAddress = None,
+    is_dead: Annotated[bool, typer.Option("--dead", help="The old node does not come back.")] = False,
+    dry_run: DryRun = False,
+) -> None:
+    """Remove a node, and add one with its rack and weight, in one change."""
+    if new == node:
+        raise CommandError(f"to keep the name {node}, start the node on an empty disk; it takes over what it had")
+    old = next((each.member for each in membership(session).members if each.member.node == node), None)
+    added = {"node": new, "state": "active", "address": address, "peer_address": peer_address}
+    alike = {"rack": old.rack, "weight": old.weight} if old else {}
+    _change(session, dry_run, nodes=[{"node": node, "state": "dead" if is_dead else "leaving"}, added | alike])
+
+
+@command(app, "members set n2 --weight 2", name="set")
+def set_node(
+    session: Session, node: NodeId, *, rack: Rack = None, weight: Weight = None, dry_run: DryRun = False
+) -> None:
+    """Change the rack or the weight of a node."""
+    _change(session, dry_run, nodes=[{"node": node, "rack": rack, "weight": weight}])
+
+
+@command(app, "members factor 5")
+def factor(
+    session: Session,
+    replicas: Annotated[int, typer.Argument(help="Copies of each object.")],
+    write_quorum: Annotated[int | None, typer.Option(help="Copies before a write is answered; a majority.")] = None,
+    dry_run: DryRun = False,
+) -> None:
+    """Change the replication factor, or the write quorum."""
+    _change(session, dry_run, factor=replicas, write_quorum=write_quorum)
+
+
+@command(app, "members limit 20M")
+def limit(session: Session, rate: Annotated[str, typer.Argument(help="Bytes a second, such as 20M.")]) -> None:
+    """Limit how fast each node copies and verifies."""
+    _pace(session, f"each node copies up to {size(parse_size(rate))}/s", bytes_per_s=parse_size(rate))
+
+
+@command(app, "members pause")
+def pause(session: Session) -> None:
+    """Stop copying, and begin no move. Requests are served as before."""
+    _pace(session, "moves are paused", is_paused=True)
+
+
+@command(app, "members resume")
+def resume(session: Session) -> None:
+    """Go on after a pause."""
+    _pace(session, "moves go on", is_paused=False)
+
+
+@command(app, "members dead-after 30m", "members dead-after off")
+def dead_after(session: Session, time: Annotated[str, typer.Argument(help="Such as 30m, or off.")]) -> None:
+    """Have a node declared dead once it is down for so long, if enough others are up to take its slots."""
+    after_s = 0 if time == "off" else parse_duration(time)
+    _pace(session, f"a node that is down is {f'dead after {time}' if after_s else 'waited for'}", dead_after_s=after_s)
+
+
+def _pace(session: Session, text: str, **fields: object) -> None:
+    session.show(session.admin("PUT", "/membership/pace", **fields), text)
+
+
+def _change(session: Session, dry_run: bool, **fields: object) -> None:
+    plan = session.admin("POST", "/membership", dry_run=dry_run, **fields)
+    gains, losses = plan["gains"], plan["losses"]
+    rows = [(node, gains.get(node, 0), losses.get(node, 0)) for node in sorted({*gains, *losses})]
+    cost = f"about {size(plan['size_bytes'])} to copy, in {plan['at_least_s']:g} s or more"
+    session.show(
+        plan,
+        *((table(("node", "gains slots", "loses slots"), rows), cost) if rows else ("no slot changes its nodes",)),
+        "nothing was changed" if dry_run else f"recorded in epoch {plan['epoch']}; see `amberio members wait`",
+    )
+
+
+def _row(of: MemberStatus) -> tuple[object, ...]:
+    member, progress = of.member, of.progress
+    copied = f"{progress.paths} paths, {size(progress.size_bytes)}" if progress and of.receiving else None
+    return member.node, member.state, member.rack, f"{member.weight:g}", of.slots, of.receiving or None, copied

@@ -1,0 +1,29 @@
+"""Nothing passes over a link from a later epoch to an earlier one, and nothing is granted to an earlier one."""
+
+import asyncio
+
+from msgspec.structs import replace
+
+from impl.cluster.epochs import Epochs
+from impl.cluster.tests.rig import connected
+from impl.protocol.membership import founded
+from impl.protocol.messages import Failure, Read, State
+from impl.protocol.placement import Site
+
+FIRST = founded([Site("n1", "a"), Site("n2", "b")], (("n1", "n2"),), 2)
+
+
+def test_a_request_of_an_earlier_epoch_is_refused_and_both_ends_learn_the_later_one() -> None:
+    async def run() -> None:
+        async with connected() as (peers, answering):
+            ours, theirs = Epochs(FIRST), Epochs(FIRST)
+            peers._control._endpoint.carry(ours)
+            answering.server._door._endpoint.carry(theirs)
+            theirs.enter(replace(FIRST, epoch=1))
+            assert isinstance(await peers.ask("n2", Read("now", "r"), 30), Failure)
+            assert (ours.current.epoch, answering.registers.asked) == (1, [])
+            ours.enter(replace(FIRST, epoch=2))
+            assert isinstance(await peers.ask("n2", Read("now", "r"), 30), State)
+            assert theirs.current.epoch == 2
+
+    asyncio.run(run())

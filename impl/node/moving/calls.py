@@ -1,0 +1,141 @@
+"""What nodes ask each other about moves and copies. `inventory.py` answers."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from typing import Final, NamedTuple, TypeVar
+
+import msgspec
+
+from impl.cluster import wire
+from impl.cluster.peers import Peers
+from impl.errors import AmberioError, PeerError
+from impl.model import Ballot, PartRef, Register
+
+ANSWER_S: Final = 10.0
+Result = TypeVar("Result")
+
+
+class _Call(msgspec.Struct, frozen=True, tag=True):
+    pass
+
+
+class GetProgress(_Call, frozen=True):
+    """Answered with `Progress`."""
+
+
+class GetUsage(_Call, frozen=True):
+    """Answered with about how many bytes the node holds."""
+
+
+class GetFloors(_Call, frozen=True):
+    """Answered with `Floors`, once the node is in the caller's epoch for good (spec: Fence)."""
+
+    slots: tuple[int, ...]
+
+
+class ListPaths(_Call, frozen=True):
+    """Answered with `Paths`: all that have a row, if only for a promise."""
+
+    slots: tuple[int, ...]
+    after: str | None
+
+
+class ListParts(_Call, frozen=True):
+    """Answered with the slot and digest of each part."""
+
+    slots: tuple[int, ...]
+
+
+class CheckRows(_Call, frozen=True):
+    """Answered with `Copies`: the next page, or `only` these paths."""
+
+    after: str = ""
+    only: tuple[str, ...] = ()
+
+
+class CheckPart(_Call, frozen=True):
+    """Answered with whether the part is there, and has its digest."""
+
+    slot: int
+    digest: str
+
+
+Call = GetProgress | GetUsage | GetFloors | ListPaths | ListParts | CheckRows | CheckPart
+Floors = list[tuple[int, Register]]
+
+
+class Paths(NamedTuple):
+    """Paths in order, up to `until` if there are more."""
+
+    paths: list[str]
+    until: str | None
+
+
+class Progress(msgspec.Struct):
+    """How far a node has come.
+
+    `swept` is the last epoch in which it had nothing of others' slots, and `received` the last move that it has copied.
+    The counts are of its latest move. `trouble` is why it does not get on, `waits_for` the same for its driver.
+    """
+
+    swept: int = 0
+    received: int = 0
+    paths: int = 0
+    size_bytes: int = 0
+    trouble: str = ""
+    waits_for: str = ""
+
+
+class Copy(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A row whose checksums are right. `parts` are those that it needs, which an archived body does not."""
+
+    accepted: Ballot
+    is_tombstone: bool
+    inline_bytes: int
+    parts: tuple[PartRef, ...]
+
+
+class Copies(msgspec.Struct, frozen=True):
+    """Copies by path, up to `until` if there are more."""
+
+    copies: dict[str, Copy]
+    until: str | None = None
+
+
+class Calls:
+    """Both ends of these calls. Set `answer` before the first."""
+
+    def __init__(self, node_id: str, peers: Peers) -> None:
+        self._node_id = node_id
+        self._peers = peers
+        self.answer: Callable[[Call], Awaitable[object]]
+
+    async def ask(self, node: str, call: Call, result: type[Result]) -> Result:
+        """Ask any node, or this one. Raises AmberioError."""
+        payload = wire.encode(call)
+        answer = await (self.serve(payload) if node == self._node_id else self._peers.call(node, payload, ANSWER_S))
+        try:
+            return msgspec.msgpack.decode(answer, type=result)
+        except msgspec.DecodeError as error:
+            raise PeerError(f"{node} answered what cannot be read: {error}; check its version") from None
+
+    async def ask_all(self, nodes: Iterable[str], call: Call, result: type[Result]) -> dict[str, Result]:
+        """The answers of those nodes that give one."""
+        return (await outcomes({node: self.ask(node, call, result) for node in nodes}))[0]
+
+    async def serve(self, payload: bytes) -> bytes:
+        """Answer a call. Raises AmberioError."""
+        return wire.encode(await self.answer(msgspec.msgpack.decode(payload, type=Call)))
+
+
+async def outcomes(work: Mapping[str, Awaitable[Result]]) -> tuple[dict[str, Result], list[str]]:
+    """Await all at once, each to its end. Returns the results by name, and a line for each AmberioError."""
+    results, failures = {}, []
+    for name, outcome in zip(work, await asyncio.gather(*work.values(), return_exceptions=True), strict=True):
+        if isinstance(outcome, AmberioError):
+            failures.append(f"{name}: {outcome}")
+        elif isinstance(outcome, BaseException):
+            raise outcome
+        else:
+            results[name] = outcome
+    return results, failures

@@ -1,0 +1,150 @@
+"""The durability ledger: how many losses each object survives, by the copies that were just read and verified.
+
+A copy counts if its node is a replica and not dead, its row has the right checksums and is no older than the newest
+one found, and each part of each version has its digest. A body that is settled in the archive may lack its parts where
+eviction is on. A node keeps a slot on one disk, so losses of disks and of nodes are the same number.
+"""
+
+from collections.abc import AsyncIterator, Collection, Mapping
+from typing import Final
+
+import msgspec
+
+from impl.cluster.epochs import Epochs
+from impl.doors import Clock
+from impl.errors import AmberioError, NoQuorum
+from impl.model import ReplicaSet, slot_of
+from impl.node.moving.calls import Calls, CheckPart, CheckRows, Copies, Copy, outcomes
+from impl.node.moving.throttle import Throttle
+
+IN_FLIGHT_S: Final = 0.2
+"""How long a write may take to reach its last replica before that copy counts as missing."""
+EXAMPLES_MAX: Final = 20
+
+
+class Entry(msgspec.Struct, frozen=True):
+    """An object, and the replicas on which it is verified or missing. A slot that is moving has those of both sets."""
+
+    path: str
+    slot: int
+    verified: tuple[str, ...]
+    missing: tuple[str, ...]
+
+
+class Survives(msgspec.Struct, frozen=True):
+    """How many nodes or disks, and how many racks, may be lost with a copy left; -1 if there is no copy."""
+
+    nodes: int
+    racks: int
+
+
+class Durability(msgspec.Struct):
+    """A pass over all objects, which is over if it has `ended_ms` or `trouble`.
+
+    `slots` has the weakest object of each slot that has any. `short` counts objects with fewer than `factor` copies.
+    """
+
+    began_ms: int = 0
+    ended_ms: int = 0
+    factor: int = 0
+    objects: int = 0
+    short: int = 0
+    slots: dict[int, Survives] = {}
+    examples: list[Entry] = []
+    trouble: str = ""
+
+
+class Ledger:
+    """Verifies copies on all nodes. `latest` is this node's last pass."""
+
+    def __init__(self, epochs: Epochs, calls: Calls, throttle: Throttle, clock: Clock) -> None:
+        self._epochs = epochs
+        self._calls = calls
+        self._throttle = throttle
+        self._clock = clock
+        self.latest = Durability()
+
+    def survives(self, entry: Entry) -> Survives:
+        """The losses that an object survives."""
+        racks = {member.rack for member in self._epochs.current.members if member.node in entry.verified}
+        return Survives(len(entry.verified) - 1, len(racks) - 1)
+
+    async def count(self) -> None:
+        """Fill `latest` with a pass over all objects."""
+        found = self.latest
+        try:
+            async for entries, _ in self.pages(range(len(self._epochs.current.groups))):
+                for entry in entries:
+                    self._add(found, entry)
+        except AmberioError as error:
+            found.trouble = str(error)
+        else:
+            found.ended_ms = self._clock.now_ms()
+
+    async def of_path(self, path: str) -> Entry | None:
+        """The entry of one object; None if there is no such object. Raises NoQuorum."""
+        answers = await self._ask(CheckRows(only=(path,)), [self._locate(path)[0]])
+        return next(iter(await self._entries([path], answers)), None)
+
+    async def pages(self, slots: Collection[int], after: str | None = "") -> AsyncIterator[tuple[list[Entry], str]]:
+        """The entries of these slots in pages, each with the path after which it began. Raises NoQuorum."""
+        while after is not None:
+            answers = await self._ask(CheckRows(after), slots)
+            until = min((each.until for each in answers.values() if each.until is not None), default=None)
+            listed = {path for each in answers.values() for path in each.copies if until is None or path <= until}
+            yield await self._entries(sorted(path for path in listed if self._locate(path)[0] in slots), answers), after
+            after = until
+
+    def _locate(self, path: str) -> tuple[int, ReplicaSet]:
+        groups = self._epochs.current.groups
+        slot = slot_of(path, len(groups))
+        return slot, groups[slot]
+
+    async def _ask(self, call: CheckRows, slots: Collection[int]) -> dict[str, Copies]:
+        membership = self._epochs.current
+        answers = await self._calls.ask_all(membership.serving, call, Copies)
+        if not all(group.is_quorum(answers) for group in {membership.groups[slot] for slot in slots}):
+            silent = ", ".join(node for node in membership.present if node not in answers)
+            raise NoQuorum(f"without {silent}, it is unknown which objects there are")
+        return answers
+
+    async def _entries(self, paths: list[str], answers: Mapping[str, Copies]) -> list[Entry]:
+        found = {path: self._copies(path, answers) for path in paths}
+        newest = {path: max(of.values(), key=lambda copy: copy.accepted) for path, of in found.items() if of}
+        entries = {
+            path: await self._entry(path, copy, found[path]) for path, copy in newest.items() if not copy.is_tombstone
+        }
+        if late := tuple(path for path, entry in entries.items() if answers.keys() & entry.missing):
+            await self._clock.sleep(IN_FLIGHT_S)
+            again = await self._calls.ask_all(answers, CheckRows(only=late), Copies)
+            for path in late:
+                entries[path] = await self._entry(path, newest[path], self._copies(path, again))
+        return list(entries.values())
+
+    def _copies(self, path: str, answers: Mapping[str, Copies]) -> dict[str, Copy]:
+        replicas = self._locate(path)[1].nodes
+        return {node: of.copies[path] for node, of in answers.items() if node in replicas and path in of.copies}
+
+    async def _entry(self, path: str, newest: Copy, copies: Mapping[str, Copy]) -> Entry:
+        slot, group = self._locate(path)
+        current = {node: copy for node, copy in copies.items() if copy.accepted >= newest.accepted}
+        checks = {node: self._has_parts(node, slot, copy) for node, copy in current.items() if copy.parts}
+        is_whole = (await outcomes(checks))[0] if checks else {}
+        await self._throttle.spend(newest.inline_bytes + sum(ref.size_bytes for ref in newest.parts))
+        verified = tuple(node for node, copy in current.items() if not copy.parts or is_whole.get(node))
+        return Entry(path, slot, verified, tuple(node for node in group.nodes if node not in verified))
+
+    async def _has_parts(self, node: str, slot: int, copy: Copy) -> bool:
+        for ref in copy.parts:
+            if not await self._calls.ask(node, CheckPart(slot, ref.digest), bool):
+                return False
+        return True
+
+    def _add(self, found: Durability, entry: Entry) -> None:
+        survives = self.survives(entry)
+        before = found.slots.get(entry.slot, survives)
+        found.slots[entry.slot] = Survives(min(before.nodes, survives.nodes), min(before.racks, survives.racks))
+        found.objects += 1
+        if len(entry.verified) < found.factor:
+            found.short += 1
+            found.examples = sorted([*found.examples, entry], key=lambda each: len(each.verified))[:EXAMPLES_MAX]

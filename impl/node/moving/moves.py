@@ -1,0 +1,115 @@
+"""Wires the parts of a node that change its membership, and has all others follow each new epoch.
+
+In epoch 0 none of this runs.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator
+from functools import partial
+from typing import Final
+
+import structlog
+from prometheus_client import Metric
+from prometheus_client.registry import Collector
+
+from impl import metrics
+from impl.background import BackgroundTask, every
+from impl.model import ReplicaSet
+from impl.node.life.wiring import Common, Serving
+from impl.node.moving.addresses import addresses
+from impl.node.moving.calls import Calls, Progress
+from impl.node.moving.changes import Changes
+from impl.node.moving.driver import Driver
+from impl.node.moving.inventory import Inventory
+from impl.node.moving.ledger import Durability, Ledger
+from impl.node.moving.mover import Mover
+from impl.node.moving.register import MembershipRegister
+from impl.node.moving.throttle import Throttle
+from impl.node.moving.transfer import Transfer
+from impl.node.node import Node
+from impl.protocol import events
+from impl.protocol.membership import Membership
+
+EVERY_S: Final = 0.25
+
+log = structlog.get_logger(__name__)
+
+
+class Moves(Collector):
+    """One node's part in changes of membership. `quiet` waits for the epoch to be durable, and for floors to rest."""
+
+    def __init__(self, common: Common, serving: Serving, node: Node, quiet: Callable[[], Awaitable[None]]) -> None:
+        self._common = common
+        self.epochs = common.record.epochs
+        self.register = MembershipRegister(node, self.epochs)
+        self.calls = Calls(node.node_id, common.peers)
+        self.changes = Changes(node, self.register, self.calls)
+        self.progress = progress = Progress()
+        throttle = Throttle(self.epochs, common.clock)
+        self.ledger = Ledger(self.epochs, self.calls, throttle, common.clock)
+        self.calls.answer = Inventory(common, progress, quiet).answer
+        new_transfer = partial(Transfer, common, serving.coordinator, self.calls, throttle, progress)
+        mover = Mover(common, self.register, new_transfer, progress)
+        serving.coordinator.drop_lost = mover.drop_lost
+        driver = Driver(common, serving, self.register, self.calls, self.ledger, progress)
+        looks = {"recording the epoch": common.record.keep, "moving": mover.look, "driving moves": driver.look}
+        rest = every(common.clock, EVERY_S)
+        self.tasks = tuple(BackgroundTask(name, look, rest, rests_first=False) for name, look in looks.items())
+        self._is_started = False
+        self._counting: asyncio.Task[None] | None = None
+
+    def follow(self, membership: Membership) -> None:
+        """Enter an epoch, in one step of the event loop (spec: Enter). The topology has done so already."""
+        common, topology = self._common, self._common.topology
+        log.info("membership", epoch=membership.epoch, nodes=membership.serving, is_moving=bool(membership.move))
+        self._trace(membership)
+        others = [node for node in membership.present if node != topology.node_id]
+        common.liveness.follow(others, topology.others)
+        # without links, a node that is out counts no reply
+        common.peers.follow(addresses(common.settings, membership, others if topology.is_serving else ()))
+        if not self._is_started:
+            self._is_started = True
+            for task in self.tasks:
+                task.start()
+
+    def count_copies(self) -> Durability:
+        """Begin a pass of the ledger, unless one is running; returns it."""
+        if self._counting is None or self._counting.done():
+            self.ledger.latest = Durability(self._common.clock.now_ms(), factor=self.epochs.current.placement.factor)
+            self._counting = asyncio.get_running_loop().create_task(self.ledger.count())
+        return self.ledger.latest
+
+    async def close(self) -> None:
+        """Stop all of it; that is as harmless as a kill."""
+        self._is_started = True
+        if self._counting is not None:
+            self._counting.cancel()
+        for task in self.tasks:
+            await task.close()
+
+    def collect(self) -> Iterator[Metric]:
+        """The metrics of membership and durability, for Prometheus."""
+        membership = self.epochs.current
+        yield metrics.MEMBERSHIP_EPOCH.of(membership.epoch)
+        yield metrics.SLOTS_MOVING.of(membership.slots_moving)
+        yield metrics.OBJECTS_SHORT.of(self.ledger.latest.short)
+
+    def _trace(self, membership: Membership) -> None:
+        slots_of: dict[ReplicaSet, list[int]] = {}
+        for slot, group in enumerate(membership.groups if self._common.tracer.enabled else ()):
+            slots_of.setdefault(group, []).append(slot)
+        for group, slots in slots_of.items():
+            entered = events.Enter(
+                slots=tuple(slots),
+                total_slots=len(membership.groups),
+                epoch=membership.epoch,
+                move=membership.move if group.sides else 0,
+                founders=tuple(node.node_id for node in self._common.settings.nodes if not node.is_added),
+                serving=membership.serving,
+                first=group.preferred,
+                source=group.source.nodes,
+                source_quorum=group.source.write_quorum,
+                target=group.target.nodes,
+                target_quorum=group.target.write_quorum,
+            )
+            self._common.tracer.emit(entered)

@@ -1,0 +1,169 @@
+--------------------------- MODULE MembershipTrace --------------------------
+(***************************************************************************)
+(* Replays the paths of a cluster whose membership has changed.  Each node *)
+(* counts quorums by the epoch that it is in, which is checked here, by    *)
+(* the quorums of Joint.  Before each event, a step of its own (Regroup)   *)
+(* gives the register a replica set for just that event.  PathTrace then   *)
+(* checks all the rest, as in any other cluster.                           *)
+(*                                                                         *)
+(* A durable event is written when it is on disk, which may be an epoch    *)
+(* after it was decided.  So such events are judged by the epoch in which  *)
+(* their work began.  Nothing orders a Receive before the epoch that       *)
+(* follows from it, so the whole trace is searched for it.                 *)
+(***************************************************************************)
+EXTENDS PathTrace, Joint
+
+VARIABLES
+    view,          \* [Node -> view]: the epoch that the node is in
+    began,         \* [Node -> view]: that of its last attempt
+    gathered,      \* [Node -> view]: that of its last Gather
+    out,           \* the nodes that have lost the slot, and not received it since
+    owed,          \* epoch -> the highest ballot that was proposed or acknowledged in it
+    isReady        \* Regroup was taken for the next event
+
+epochVars == <<view, began, gathered, out, owed>>
+otherVars == <<group, used, proposed, reply, reads, disk>>
+
+All(kind) == { e \in { Traces[trace][i] : i \in 1..Len(Traces[trace]) } : Kind(e) = kind }
+
+ViewOf(e) ==
+    [epoch |-> Enter_epoch(e), move |-> Enter_move(e), serving |-> Enter_serving(e),
+     first |-> Enter_first(e),
+     source |-> Side(Enter_source(e), Enter_source_quorum(e)),
+     target |-> Side(Enter_target(e), Enter_target_quorum(e))]
+
+(* No slot moves in epoch 1. *)
+FirstView ==
+    LET e == CHOOSE e \in All(K_Enter) : Enter_epoch(e) = 1
+    IN  [ViewOf(e) EXCEPT !.epoch = 0, !.serving = Enter_founders(e)]
+
+StableSets == { Enter_source(e) : e \in { each \in All(K_Enter) : Enter_move(each) = 0 } }
+
+OthersSize(side) ==
+    LET n == Cardinality(side.replicas)
+    IN  Max(n - side.writeQuorum + 1, Min(side.writeQuorum, n - 1))
+
+-----------------------------------------------------------------------------
+Group(replicas, preferred, size) ==
+    [replicas |-> replicas, preferred |-> preferred, writeQuorum |-> size]
+
+OfSource(v) == Group(v.source.replicas, v.first, v.source.writeQuorum)
+Exactly(counted) == Group(counted, 1, Cardinality(counted))
+
+(* A head counts as chosen if so many hold it that they include a write quorum of both sides. *)
+Recovering(n, v, counted) ==
+    LET Certain(side) == side.writeQuorum + Cardinality(Holders(v) \ side.replicas)
+    IN  Group((counted \cup {n}) \cap Holders(v), 1, Max(Certain(v.source), Certain(v.target)))
+
+GroupFor(e) ==
+    CASE Kind(e) = K_Prepare     -> OfSource(view[Prepare_node(e)])
+      [] Kind(e) = K_Read        -> OfSource(view[Read_node(e)])
+      [] Kind(e) = K_Claim       -> Group(Claim_replicas(e), FirstView.first, Claim_write_quorum(e))
+      [] Kind(e) = K_Propose     -> Exactly(Propose_counted(e))
+      [] Kind(e) = K_Acknowledge -> Exactly(Acknowledge_counted(e))
+      [] Kind(e) = K_Collect     -> Exactly(Collect_counted(e))
+      [] Kind(e) = K_Rejoin -> Recovering(Rejoin_node(e), began[Rejoin_node(e)], Rejoin_counted(e))
+      [] Kind(e) = K_Back   -> Recovering(Back_node(e), gathered[Back_node(e)], Back_counted(e))
+      [] OTHER              -> Exactly(Node)
+
+(* Nodes that are out count no replies, so they need not learn of a lost disk. *)
+Regroup ==
+    /\ group' = GroupFor(Event)
+    /\ disk' = [n \in Node |->
+           IF disk[n].behind /\ view[n].serving \ {n} \subseteq disk[n].met
+           THEN [disk[n] EXCEPT !.met = Node \ {n}] ELSE disk[n]]
+    /\ UNCHANGED <<promised, accepted, head, used, proposed, reply, reads>>
+    /\ UNCHANGED <<tieringVars, epochVars, granted, trace, cursor, unanswered>>
+
+-----------------------------------------------------------------------------
+Begins(n) == began' = [began EXCEPT ![n] = view[n]] /\ UNCHANGED <<view, gathered, out, owed>>
+
+Counts(n, b, counted, Size(_)) ==
+    /\ began[n].epoch = view[n].epoch
+    /\ IsQuorum(view[n], counted, Size)
+    /\ owed' = (view[n].epoch :> Max(b, (owed @@ (view[n].epoch :> None))[view[n].epoch])) @@ owed
+    /\ UNCHANGED <<view, began, gathered, out>>
+
+HasEnough(v, counted) == IsQuorum(v, counted \cap Holders(v), OthersSize)
+
+CountedRightly(e) ==
+    /\ Kind(e) = K_Read => IsQuorum(view[Read_node(e)], Read_counted(e), BothSize)
+    /\ Kind(e) = K_Collect => Collect_counted(e) \in StableSets
+    /\ Kind(e) = K_Rejoin => HasEnough(began[Rejoin_node(e)], Rejoin_counted(e))
+    /\ Kind(e) = K_Back /\ Back_node(e) \in group.replicas /\ disk[Back_node(e)].behind =>
+           HasEnough(gathered[Back_node(e)], Back_counted(e))
+
+InItsEpoch(e) ==
+    CASE Kind(e) = K_Prepare -> Begins(Prepare_node(e))
+      [] Kind(e) = K_Claim   -> Begins(Claim_node(e))
+      [] Kind(e) = K_Propose ->
+             Counts(Propose_node(e), Propose_ballot(e), Propose_counted(e), ReadSize)
+      [] Kind(e) = K_Acknowledge ->
+             Counts(Acknowledge_node(e), Acknowledge_ballot(e), Acknowledge_counted(e), WriteSize)
+      [] OTHER -> CountedRightly(e) /\ UNCHANGED epochVars
+
+HaveReceived(v) ==
+    \A n \in Gaining(v) : \E e \in All(K_Receive) : Receive_node(e) = n /\ Receive_move(e) >= v.move
+
+Finishes(v, next) == next.epoch > v.epoch /\ next.source.replicas = v.target.replicas
+
+ReplayEnter(e) ==
+    /\ Finishes(view[Enter_node(e)], ViewOf(e)) => HaveReceived(view[Enter_node(e)])
+    /\ view' = [view EXCEPT ![Enter_node(e)] = ViewOf(e)]
+    /\ out' = IF Enter_move(e) # 0 THEN out
+              ELSE (out \ {Enter_node(e)}) \cup ({Enter_node(e)} \ Enter_source(e))
+    /\ UNCHANGED <<vars, tieringVars, began, gathered, owed>>
+
+(* The receiver holds a head above all proposals of earlier epochs, unless those are forgotten. *)
+Supersedes(n, move) ==
+    \A epoch \in DOMAIN owed : epoch < move /\ owed[epoch] > accepted[n] =>
+        \E e \in All(K_Collect) : Collect_was_promised(e) >= owed[epoch]
+
+ReplayReceive(e) ==
+    /\ Supersedes(Receive_node(e), Receive_move(e))
+    /\ out' = out \ {Receive_node(e)}
+    /\ UNCHANGED <<vars, tieringVars, view, began, gathered, owed>>
+
+ReplayDrop(e) ==
+    /\ Drop_node(e) \in out
+    /\ promised' = [promised EXCEPT ![Drop_node(e)] = None]
+    /\ accepted' = [accepted EXCEPT ![Drop_node(e)] = None]
+    /\ head' = [head EXCEPT ![Drop_node(e)] = NoHead]
+    /\ LoseRecord(Drop_node(e))
+    /\ UNCHANGED <<otherVars, epochVars>>
+
+ReplayGatherInEpoch(e) ==
+    /\ IF SaysNothingNew(e) THEN UNCHANGED vars ELSE Gather(Gather_node(e), Gather_read(e))
+    /\ gathered' = [gathered EXCEPT ![Gather_node(e)] = view[Gather_node(e)]]
+    /\ UNCHANGED <<tieringVars, view, began, out, owed>>
+
+OwnStep(e) ==
+    /\ \/ Kind(e) = K_Enter /\ ReplayEnter(e)
+       \/ Kind(e) = K_Receive /\ ReplayReceive(e)
+       \/ Kind(e) = K_Drop /\ ReplayDrop(e)
+       \/ Kind(e) = K_Gather /\ ReplayGatherInEpoch(e)
+    /\ cursor' = cursor + 1
+    /\ UNCHANGED <<granted, trace, unanswered>>
+
+-----------------------------------------------------------------------------
+MembershipInit ==
+    /\ TraceInit
+    /\ \E first \in {FirstView} : view = [n \in Node |-> first]
+    /\ began = view
+    /\ gathered = view
+    /\ out = {}
+    /\ owed = <<>>
+    /\ isReady = FALSE
+
+MembershipNext ==
+    /\ cursor <= Len(Traces[trace])
+    /\ isReady' = ~isReady
+    /\ IF ~isReady THEN Regroup
+       ELSE IF Kind(Event) \in {K_Enter, K_Receive, K_Drop, K_Gather} THEN OwnStep(Event)
+       ELSE InItsEpoch(Event) /\ TraceNext
+
+allVars == <<vars, tieringVars, epochVars, granted, trace, cursor, unanswered, isReady>>
+MembershipSpec == MembershipInit /\ [][MembershipNext]_allVars
+
+MembershipView == <<trace, cursor, isReady>>
+=============================================================================
