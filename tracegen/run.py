@@ -26,7 +26,7 @@ from tracegen.places import RunPlaces
 from tracegen.report import OPERATIONS_MIN, OVERLAPPING_MIN, Evidence, RunReport, reasons_against
 from tracegen.scenario import Scenario
 from tracegen.schedule import PlannedFault, plan
-from tracegen.systems.amberio import MANIFEST_NAME
+from tracegen.systems.amberio import MANIFEST_NAME, MEMBERSHIP_MANIFEST_NAME
 from tracegen.systems.amberio.archive.audit import audit
 from tracegen.systems.amberio.archive.judge import Keys
 from tracegen.systems.amberio.archive.witness import accusations, archive_events, settled_early
@@ -271,7 +271,7 @@ class _Run:
             says=scenario.says,
             seed=self._seed,
             backend=backend,
-            manifest=MANIFEST_NAME,
+            manifest=MANIFEST_NAME if scenario.cluster.changes == "none" else MEMBERSHIP_MANIFEST_NAME,
             started_ms=recorder.clock.epoch_ms_at_zero_us,
             epoch_ms_at_zero_us=recorder.clock.epoch_ms_at_zero_us,
             duration_s=scenario.duration_s,

@@ -56,7 +56,7 @@ LOSES_COPIES: Final = frozenset(("bit_rot", "bad_sectors", "disk_lost", "rotten_
 """Faults that destroy a node's copies: if two of them hit different nodes, there may be no other copy."""
 DRILLS: Final = ("failure_detector", "object_lock", "lifecycle", "deliveries", "roles", "catalog")
 SYMBOLIC_TARGETS: Final = ("random", "next", "minority", "coordinator", "all")
-NODES_MAX: Final = 9
+NODES_MAX: Final = 16
 DISKS_MAX: Final = 4
 KEYS_MAX: Final = 1000  # one page of a listing can hold them all
 FOLDER_EVERY: Final = 4
@@ -84,6 +84,8 @@ class ClusterShape:
     - `racks`: the nodes are dealt to this many racks in turn; 0: each has its own.
     - `drill`: "failure_detector" ends a simulated run of three or more nodes with `backend/sim/detector_drill.py`.
       The other DRILLS test roles, tables and bucket rules beside a load of S3 clients (`systems/amberio/drills`).
+    - `changes`: how the membership changes (`backend/sim/membership_drill.py`); the last `spares` of the nodes are no
+      members at first. Only in the simulator.
     - `apis`: with "mixed", the nodes also serve gRPC, and S3 clients use all three APIs. Not in the simulator.
       With "iam", keys are granted and revoked beside the load (`workload/revocations.py`). Not in containers.
     """
@@ -100,6 +102,8 @@ class ClusterShape:
     racks: int = 0
     drill: str = "none"
     apis: str = "one"
+    spares: int = 0
+    changes: str = "none"
 
     def rack_of(self, node: str) -> str:
         """A rack has the name of its first node."""
@@ -114,6 +118,11 @@ class ClusterShape:
     def tombstones(self) -> tuple[float, float]:
         """The least age of tombstones that are collected, and how often a node looks for them, in seconds."""
         return (self.tombstone_grace_s, self.tombstone_grace_s / 4) if self.tombstone_grace_s else (KEPT_S, KEPT_S)
+
+    @property
+    def founders(self) -> tuple[str, ...]:
+        """The nodes that the cluster is initialised with."""
+        return self.node_ids[: self.nodes - self.spares]
 
     @property
     def node_ids(self) -> tuple[str, ...]:
@@ -368,6 +377,8 @@ def _cluster(reader: TableReader) -> ClusterShape:
         limits=reader.choice("limits", "usual", ("usual", "small")),
         racks=reader.integer("racks", 0, 0, NODES_MAX),
         drill=reader.choice("drill", "none", ("none", *DRILLS) if nodes >= 3 else ("none",)),
+        spares=reader.integer("spares", 0, 0, max(0, nodes - factor)),
+        changes=reader.text("changes", "none"),
         apis=reader.choice("apis", "one", ("one", "mixed", "iam")),
     )
     reader.finish()

@@ -19,6 +19,7 @@ BENCHMARKS = (
     "healing",
     "archive",
     "healing_cost",
+    "replacing",
     "growth",
     "tracing",
     "tombstones",

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextvars
+import dataclasses
 import functools
 import hashlib
 import random
@@ -26,6 +27,7 @@ from tracegen.backend.sim.connection import SimConnection
 from tracegen.backend.sim.detector_drill import DetectorDrill
 from tracegen.backend.sim.disks import SimDisks
 from tracegen.backend.sim.loop import Owner, SimLoop
+from tracegen.backend.sim.membership_drill import MembershipDrill
 from tracegen.backend.sim.network import SimNetwork, Way
 from tracegen.backend.sim.node import EPOCH_MS, SimNode, quiet_logs
 from tracegen.backend.sim.old_copies import old_for_certain
@@ -131,7 +133,8 @@ class SimCluster:
             chance = random.Random(f"{seed}/archive")
             self._bucket = SimBucket(loop, chance, self._names, archive.request_life_s)
         archive_limits = draw_archive_limits(random.Random(f"{seed}/archive-limits"), shape, archive.request_life_s)
-        self._table = table = cluster_table(shape)
+        table = cluster_table(shape)
+        self._table = cluster_table(dataclasses.replace(shape, spares=0))  # as it is in the end
         if wrong := next((nodes for nodes in table.table if len(set(nodes)) != shape.factor), None):
             self._problems.append(f"the replication factor is {shape.factor}, and a slot is on {', '.join(wrong)}")
         self._disks = {node.node_id: self._made(node, seed) for node in settings.nodes}
@@ -156,6 +159,8 @@ class SimCluster:
         self._drill = DRILLS[shape.drill](self, seed, self._now_ms) if shape.drill in DRILLS else None
         for node in self._nodes.values():
             node.courier = SimCourier(self._drill, f"{seed}/{node.name}") if self._drill else None
+        operators = MembershipDrill(tuple(self._nodes.values()), shape, seed) if shape.changes != "none" else None
+        self._drills = [drill for drill in (operators, self._drill) if drill is not None]
         self._rest = Rest(tuple(self._nodes.values()), shape, archive)
         self.pace = random.Random(f"{seed}/pace") if shape.limits == "small" else None
         """Draws how slowly clients send and take bodies; None if they do so at once."""
@@ -241,12 +246,12 @@ class SimCluster:
         await asyncio.gather(*(node.start(is_new=True) for node in self._nodes.values()))
         await asyncio.sleep(0.1)  # until they are connected
         self._keep_watch()
-        if self._drill is not None:
-            await self._drill.begin()
+        for drill in self._drills:
+            await drill.begin()
 
     async def end_drill(self) -> list[str]:
         """See `run.Inspected`."""
-        return [] if self._drill is None else await self._drill.end()
+        return [line for drill in self._drills for line in await drill.end()]
 
     async def unrepaired(self) -> list[str]:
         """See `run.Inspected`. From now on, clients are prompt."""

@@ -59,7 +59,12 @@ def settings_of(
     """The settings that all nodes share. Without `traces`, they write none."""
     nodes = tuple(
         NodeSettings(
-            name, Address(name, 1), Address(name, 1), shape.rack_of(name), _disks_of(disks / name, shape.disks_per_node)
+            name,
+            Address(name, 1),
+            Address(name, 1),
+            shape.rack_of(name),
+            _disks_of(disks / name, shape.disks_per_node),
+            is_added=name not in shape.founders,
         )
         for name in shape.node_ids
     )
@@ -82,7 +87,7 @@ def settings_of(
 @functools.cache
 def cluster_table(shape: ClusterShape) -> ClusterTable:
     """The cluster's configuration, which is the same for all runs of one shape."""
-    sites = tuple(Site(name, shape.rack_of(name)) for name in shape.node_ids)
+    sites = tuple(Site(name, shape.rack_of(name)) for name in shape.founders)
     wanted = Wanted("sim", sites, shape.factor, shape.min_write_replicas, shape.slots or SLOTS)
     return ClusterTable("simulated", wanted, place(sites, shape.factor, shape.slots or SLOTS))
 

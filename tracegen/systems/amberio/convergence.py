@@ -26,12 +26,14 @@ PIECE_BYTES_MAX: Final = 8 * 1024 * 1024
 
 HOLDS: Final = frozenset(("Accept", "Claim", "Adopt", "Rejoin", "Restart"))
 """Events after which a replica holds the head that they contain."""
-LETS_GO: Final = frozenset(("Collect",))
+LETS_GO: Final = frozenset(("Collect", "Drop"))
 NAMES_REPLICAS: Final = frozenset(("Claim", "Prepare", "Read"))
 LOSES: Final = "Lose"
+ENTERS: Final = "Enter"
 
 _OF_INTEREST: Final = re.compile(
-    rb'^.*"event":"(?:%s)".*\n' % "|".join(sorted({*HOLDS, *LETS_GO, *NAMES_REPLICAS, LOSES})).encode(), re.MULTILINE
+    rb'^.*"event":"(?:%s)".*\n' % "|".join(sorted({*HOLDS, *LETS_GO, *NAMES_REPLICAS, LOSES, ENTERS})).encode(),
+    re.MULTILINE,
 )
 Content = tuple[int, str | None, tuple[int, ...]]
 """A head's generation, etag and versions. A path that is deleted for good counts as never written: NOTHING."""
@@ -47,6 +49,8 @@ class _Line(msgspec.Struct, gc=False):
     replicas: tuple[str, ...] = ()
     slots: tuple[int, ...] | None = None
     total_slots: int = 0
+    epoch: int = 0
+    source: tuple[str, ...] = ()
 
 
 class Held:
@@ -58,6 +62,7 @@ class Held:
         self._decode = msgspec.json.Decoder(_Line).decode
         self._held: defaultdict[str, dict[str, Content]] = defaultdict(dict)
         self._replicas: dict[str, tuple[str, ...]] = {}
+        self._epochs: defaultdict[int, dict[tuple[int, ...] | None, _Line]] = defaultdict(dict)
 
     def read_on(self) -> None:
         files = []
@@ -83,12 +88,18 @@ class Held:
         elif line.event == LOSES:
             for path in in_slots(held, line.slots, line.total_slots):
                 del held[path]
+        elif line.event == ENTERS:
+            self._epochs[line.epoch][line.slots] = line
         if line.event in NAMES_REPLICAS:
             self._replicas[line.path] = line.replicas
 
     def differences(self) -> list[str]:
         """One line for each path whose replicas hold different heads."""
         found = []
+        for entered in self._epochs[max(self._epochs, default=0)].values():
+            self._replicas |= dict.fromkeys(
+                in_slots(self._replicas, entered.slots, entered.total_slots), entered.source
+            )
         for path, replicas in sorted(self._replicas.items()):
             holds = {node: self._held[node].get(path, NOTHING) for node in replicas}
             if len(set(holds.values())) > 1:

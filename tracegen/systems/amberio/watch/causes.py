@@ -185,7 +185,7 @@ class Begins:
         if kind is events.Restart:
             if event.incarnation == 1 or process in self._open:
                 return "begins: a Restart that is not the first word of a later incarnation"
-        elif kind is events.Rejoin:
+        elif kind is events.Rejoin or kind is events.Drop:
             pass  # it states that what was on disk is lost
         elif kind not in _OPENED:
             return ""

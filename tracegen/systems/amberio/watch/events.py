@@ -149,6 +149,26 @@ class Back(OfAllPaths, tag=True, gc=False, kw_only=True):
     counted: tuple[str, ...]
 
 
+class Enter(OfAllPaths, tag=True, gc=False, kw_only=True):
+    epoch: int
+    move: int
+    founders: tuple[str, ...]
+    serving: tuple[str, ...]
+    first: str
+    source: tuple[str, ...]
+    source_quorum: int
+    target: tuple[str, ...]
+    target_quorum: int
+
+
+class Receive(OfAllPaths, tag=True, gc=False, kw_only=True):
+    move: int
+
+
+class Drop(Event, tag=True, gc=False, kw_only=True):
+    pass
+
+
 class Rejoin(Event, tag=True, gc=False, kw_only=True):
     ballot: Ballot
     counted: tuple[str, ...]
@@ -315,6 +335,9 @@ AnyLine = (
     | Scan
     | List
     | AnyRegisterLine
+    | Enter
+    | Receive
+    | Drop
     | Look
     | Ship
     | Shipped

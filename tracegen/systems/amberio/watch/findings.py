@@ -55,15 +55,15 @@ class Findings:
 def look(places: RunPlaces, report: RunReport) -> Findings:
     """Check a completed run."""
     found, count, tuples = _in_traces(places)
-    faults = history.check(places.root, _answers())
+    faults = history.check(places.root, _answers(report.manifest))
     found += [Finding("history", fault.key, fault.rule, fault.text) for fault in faults]
     found += [Finding("run", "", "problem", problem) for problem in report.problems]
     return Findings(tuple(found), count, tuples)
 
 
 @cache
-def _answers() -> manifest.Answers | None:
-    return manifest.read(MANIFEST).answers
+def _answers(name: str) -> manifest.Answers | None:
+    return manifest.read(MANIFEST.parents[1] / name).answers
 
 
 def _in_traces(places: RunPlaces) -> tuple[list[Finding], int, frozenset[Reached]]:

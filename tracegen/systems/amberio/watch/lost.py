@@ -45,6 +45,8 @@ class Lost:
     def __init__(self, register: Register, tiering: Forgetting) -> None:
         self._register = register
         self._tiering = tiering
+        self.has_epochs = False
+        """If so, nodes that are out count as met (epochs.py)."""
 
     def actions(self) -> dict[type, Action]:
         return {
@@ -82,7 +84,7 @@ class Lost:
             return ""
         if not register.met_all(event.node):
             return "disk[n].behind /\\ MetAll(n)"
-        if set(event.counted) != register.met[event.node]:
+        if set(event.counted) != register.met[event.node] and not self.has_epochs:
             return "Gather_counted(e) = disk[Gather_node(e)].met"
         if event.read in register.reads:
             return "q \\notin DOMAIN reads"
@@ -158,5 +160,9 @@ class Lost:
 
     @property
     def _enough(self) -> int:
-        replicas, quorum = len(self._register.replicas), self._register.write_quorum
-        return max(replicas - quorum + 1, min(quorum, replicas - 1))
+        return enough_others(len(self._register.replicas), self._register.write_quorum)
+
+
+def enough_others(replicas: int, quorum: int) -> int:
+    """EnoughOthers of the spec, for this many replicas and this write quorum."""
+    return max(replicas - quorum + 1, min(quorum, replicas - 1))

@@ -18,9 +18,7 @@ NONE, OWN, OTHER = "none", "own", "other"
 
 def reached_in(files: Files) -> frozenset[Reached]:
     """All tuples of a run."""
-    return frozenset(
-        reached(line) for lines in files.values() for line in lines if isinstance(line, Event | OfAllPaths)
-    )
+    return frozenset(reached(line) for lines in files.values() for line in lines if type(line) in _CLASSES)
 
 
 def reached(event: Event | OfAllPaths) -> Reached:

@@ -6,13 +6,14 @@ a new disk). TLC judges a sample of the runs checked here, and everything that i
 """
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
 from tracegen.systems.amberio.watch import events
 from tracegen.systems.amberio.watch.causes import Begins, Causes
+from tracegen.systems.amberio.watch.epochs import Epochs
 from tracegen.systems.amberio.watch.events import Files
 from tracegen.systems.amberio.watch.grants import Grants
 from tracegen.systems.amberio.watch.heads import EVENT_FIELDS, NO_HEAD, Head, apply, makes, names, outcome_of, vacant
@@ -60,7 +61,11 @@ def _first_violation(path: str, behaviour: Sequence[Any], files: Files, nodes: S
     register = Register(*_parameters(behaviour, nodes), nodes)
     tiering = Tiering(register)
     grants = Grants()
-    replay = register.actions() | tiering.actions() | grants.actions() | Lost(register, tiering).actions()
+    lost = Lost(register, tiering)
+    lost.has_epochs = events.Enter in map(type, behaviour)
+    epochs = Epochs(register, tiering, behaviour) if lost.has_epochs else None
+    replay = register.actions() | tiering.actions() | grants.actions() | lost.actions()
+    replay |= epochs.actions() if epochs else {}
     causes = Causes(path, files)
     begins = Begins()
     for position, event in enumerate(behaviour, start=1):
@@ -69,6 +74,7 @@ def _first_violation(path: str, behaviour: Sequence[Any], files: Files, nodes: S
             causes.broken(event, kind)
             or begins.broken(event, kind)
             or grants.broken(event, kind)
+            or (epochs and epochs.broken(event, kind))
             or replay[kind](event)
         )
         if broken:
@@ -109,10 +115,7 @@ class Register:
 
     def __init__(self, replicas: tuple[str, ...], preferred: str, write_quorum: int, nodes: Sequence[str] = ()) -> None:
         self.nodes = frozenset(nodes)
-        self.replicas = frozenset(replicas)
-        self.preferred = preferred
-        self.write_quorum = write_quorum
-        self.read_quorum = max(len(self.replicas) - write_quorum + 1, min(2, len(self.replicas)))
+        self.regroup(replicas, preferred, write_quorum)
         self.state: dict[str, Reply] = {}
         """node -> (promised, accepted, head)"""
         self.used: dict[str, Any] = {}
@@ -126,6 +129,13 @@ class Register:
         """how often all others have discarded what a node had reported"""
         self.met: dict[str, set[str]] = {}
         """node that has lost its disk and not recovered -> the nodes that have learned of its new life"""
+
+    def regroup(self, replicas: Collection[str], preferred: str, write_quorum: int) -> None:
+        """Set the replica set."""
+        self.replicas = frozenset(replicas)
+        self.preferred = preferred
+        self.write_quorum = write_quorum
+        self.read_quorum = max(len(self.replicas) - write_quorum + 1, min(2, len(self.replicas)))
 
     def actions(self) -> dict[type, Action]:
         return {

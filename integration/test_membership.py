@@ -1,0 +1,103 @@
+"""Real nodes come, go and die, by the commands of docs/membership.md."""
+
+import hashlib
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from impl import metrics
+from impl.tests.moved import assert_moved
+from integration.changing import Changing, under_load
+from integration.cluster import running, wait_until
+
+pytestmark = pytest.mark.deep
+
+BEFORE_MEMBERSHIP = "edebbee"
+"""A commit whose clusters could not change."""
+BODIES = {f"kept/{number}": b"%d" % number * (70_000 if number < 3 else 10) for number in range(12)}
+
+
+def fill(nodes: Changing) -> None:
+    for path, body in BODIES.items():
+        assert nodes.put("n1", path, body).status == 201
+
+
+def assert_all_there(nodes: Changing, at: str) -> None:
+    assert {path: nodes.get(at, path).body for path in BODIES} == BODIES
+    wait_until(lambda: nodes.amberio("durability", at=at).code == 0)
+
+
+def test_all_nodes_are_replaced_under_load_and_no_request_fails(tmp_path: Path) -> None:
+    with running(Changing(tmp_path, 3, replication={"total_slots": 32}, limits={"request_s": 14})) as nodes:
+        fill(nodes)
+        nodes.request("PUT /photos")
+        upload = re.findall("<UploadId>(.*?)<", nodes.request("POST /photos/cat?uploads").body.decode())[0]
+        etag = nodes.request(f"PUT /photos/cat?partNumber=1&uploadId={upload}", b"c" * 70_000).headers["etag"]
+
+        assert "2 nodes cannot hold 3 replicas" in str(nodes.amberio("members", "remove", "n3"))
+        replace = ("members", "replace", "n3", "n4", "--address", nodes.address("n4"))
+        plan = nodes.json(*replace, "--dry-run")
+        assert (plan["gains"], plan["losses"], nodes.json("members", "status")["epoch"]) == ({"n4": 32}, {"n3": 32}, 0)
+        with under_load(nodes, ("n1", "n2")):
+            nodes.json("members", "limit", "1K")
+            assert nodes.json(*replace)["epoch"] == nodes.json(*replace, at="n2")["epoch"]
+            nodes.start("n4")
+            wait_until(lambda: nodes.ask("n1", "GET", "/_/api/v1/healthz").json.get("slots_moving") == 32)
+            assert_moved(nodes.ask("n1", "GET", "/_metrics").body, metrics.MEMBERSHIP_EPOCH, metrics.SLOTS_MOVING)
+            nodes.json("members", "pause")
+            nodes.kill("n4")
+            nodes.start("n4")
+            nodes.json("members", "limit", "64M")
+            assert nodes.amberio("members", "status").code == 1
+            nodes.json("members", "resume")
+            nodes.settle()
+        wait_until(lambda: b"not a member" in nodes.put("n3", "late", b"").body)
+        nodes.kill("n3")
+
+        nodes.seed = "n4"
+        with under_load(nodes, ("n4",)):
+            nodes.kill("n2")
+            assert nodes.amberio("durability", "kept/0", "--json").json["copies"]["missing"] == ["n2"]
+            nodes.json("members", "replace", "n2", "n5", "--address", nodes.address("n5"), "--dead")
+            nodes.json("members", "replace", "n1", "n6", "--address", nodes.address("n6"))
+            nodes.start("n5", "n6")
+            nodes.settle("n4")
+        nodes.kill("n1")
+
+        assert_all_there(nodes, "n5")
+        assert [each["node"] for each in nodes.json("nodes", "list", at="n6")] == ["n4", "n5", "n6"]
+        parts = f"<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>"
+        nodes.request(f"POST /photos/cat?uploadId={upload}", f"{parts}</CompleteMultipartUpload>".encode(), at="n6")
+        assert nodes.request("GET /photos/cat", at="n5").body == b"c" * 70_000
+
+        next(nodes.disk("n6").rglob(hashlib.sha256(BODIES["kept/1"]).hexdigest())).write_bytes(b"x" * 70_000)
+        counted = nodes.amberio("durability", "--json", at="n5").json
+        assert {each["path"]: each["missing"] for each in counted["examples"]}["kept/1"] == ["n6"]
+        assert_moved(nodes.ask("n4", "GET", "/_metrics").body, metrics.OBJECTS_SHORT)
+
+
+def test_a_single_node_of_an_earlier_version_grows_into_three_replicas(tmp_path: Path) -> None:
+    code = subprocess.run(["git", "archive", BEFORE_MEMBERSHIP, "impl"], capture_output=True, check=False)
+    if code.returncode:
+        pytest.skip(f"this copy of the repository lacks the commit {BEFORE_MEMBERSHIP}")
+    subprocess.run(["tar", "-x", "-C", tmp_path], input=code.stdout, check=True)
+    with running(Changing(tmp_path, 1, environment={"PYTHONPATH": str(tmp_path), "PYTHONSAFEPATH": "1"})) as nodes:
+        fill(nodes)
+        assert nodes.request("GET /_admin/v1/membership").status != 200
+        nodes.stop("n1")
+        nodes.environment, nodes.healing = {}, {"tombstone_grace_s": 0.1, "tombstones_every_s": 0.2}
+        nodes.start()
+        nodes.put("n1", "forgotten", b"")
+        nodes.delete("n1", "forgotten")
+        wait_until(lambda: nodes.get("n1", "forgotten").status == 404)
+        for node in ("n2", "n3"):
+            nodes.json("members", "add", node, "--address", nodes.address(node))
+        nodes.json("members", "factor", 3)
+        nodes.start("n2", "n3")
+        nodes.settle()
+        assert_all_there(nodes, "n2")
+        nodes.kill("n1")
+        assert {path: nodes.get("n3", path).body for path in BODIES} == BODIES
+        assert nodes.put("n3", "forgotten", b"").json["generation"] == 3, "the slot's floor has moved, too"

@@ -1,0 +1,128 @@
+"""The rules of spec/tla/MembershipTrace.tla, as part of a path's replay (register.py) if the membership has changed.
+
+Each node counts quorums by the epoch that it is in. These rules check that. Then the register gets a replica set for
+just this event, so that its own rules check all the rest.
+"""
+
+from collections.abc import Callable, Collection, Sequence
+from typing import Any, Protocol
+
+from msgspec.structs import replace
+
+from tracegen.systems.amberio.watch import events, lost
+
+
+class Register(lost.Register, Protocol):
+    nodes: frozenset[str]
+
+    def regroup(self, replicas: Collection[str], preferred: str, write_quorum: int) -> None: ...
+
+
+def _write_size(replicas: int, quorum: int) -> int:
+    return quorum
+
+
+def _read_size(replicas: int, quorum: int) -> int:
+    return max(replicas - quorum + 1, min(2, replicas))
+
+
+def _sides(view: events.Enter) -> tuple[tuple[tuple[str, ...], int], ...]:
+    return (view.source, view.source_quorum), (view.target, view.target_quorum)
+
+
+def _holders(view: events.Enter) -> set[str]:
+    return {*view.source, *view.target}
+
+
+def _is_quorum(view: events.Enter, counted: Collection[str], *sizes: Callable[[int, int], int]) -> bool:
+    return set(counted) <= _holders(view) and all(
+        len(set(side).intersection(counted)) >= size(len(side), quorum)
+        for side, quorum in _sides(view)
+        for size in sizes
+    )
+
+
+class Epochs:
+    """What each node takes for the replicas of one path. `behaviour` has all its events, an Enter among them."""
+
+    def __init__(self, register: Register, tiering: lost.Forgetting, behaviour: Sequence[Any]) -> None:
+        self._register = register
+        self._tiering = tiering
+        entered = [event for event in behaviour if isinstance(event, events.Enter)]
+        earliest = min(entered, key=lambda event: event.epoch)
+        self._first = replace(earliest, epoch=0, serving=earliest.founders)
+        self._stable = {frozenset(event.source) for event in entered if not event.move}
+        self._received = [event for event in behaviour if isinstance(event, events.Receive)]
+        self._forgotten = max(
+            (each.was_promised or () for each in behaviour if type(each) is events.Collect), default=()
+        )
+        self._view = dict.fromkeys(register.nodes, self._first)
+        self._began = dict(self._view)
+        self._gathered = dict(self._view)
+        self._out: set[str] = set()
+        self._owed: set[tuple[int, Any]] = set()
+
+    def actions(self) -> dict[type, lost.Action]:
+        return {events.Enter: self._enter, events.Receive: self._receive, events.Drop: self._drop}
+
+    def broken(self, event: Any, kind: type) -> str:
+        """The rule that the event breaks, or "" once the register is ready for it."""
+        register, node = self._register, event.node
+        view = self._view[node]
+        if node in register.met and register.met[node] | {node} >= set(view.serving):
+            register.met[node] = set(register.nodes - {node})
+        register.regroup(register.nodes, view.first, 1)
+        if kind in (events.Prepare, events.Read):
+            register.regroup(view.source, view.first, view.source_quorum)
+        elif kind is events.Claim:
+            register.regroup(event.replicas, self._first.first, event.write_quorum)
+        elif kind in (events.Propose, events.Acknowledge, events.Collect):
+            register.regroup(event.counted, view.first, len(event.counted))
+        elif kind in (events.Rejoin, events.Back):
+            return self._recovers(event, self._began[node] if kind is events.Rejoin else self._gathered[node])
+        elif kind is events.Gather:
+            self._gathered[node] = view
+        if kind in (events.Prepare, events.Claim):
+            self._began[node] = view
+        return self._miscounted(event, kind, view)
+
+    def _miscounted(self, event: Any, kind: type, view: events.Enter) -> str:
+        if kind in (events.Propose, events.Acknowledge):
+            self._owed.add((view.epoch, event.ballot))
+            if self._began[event.node].epoch != view.epoch:
+                return "began[n].epoch = view[n].epoch"
+            if not _is_quorum(view, event.counted, _read_size if kind is events.Propose else _write_size):
+                return "IsQuorum(view[n], counted, Size)"
+        if kind is events.Read and not _is_quorum(view, event.counted, _read_size, _write_size):
+            return "IsQuorum(view[n], counted, BothSize)"
+        if kind is events.Collect and frozenset(event.counted) not in self._stable:
+            return "Collect_counted(e) \\in StableSets"
+        return ""
+
+    def _recovers(self, event: events.Rejoin | events.Back, view: events.Enter) -> str:
+        holders, is_back = _holders(view), isinstance(event, events.Back)
+        counted = holders.intersection(event.counted)
+        certain = max(quorum + len(holders) - len(side) for side, quorum in _sides(view))
+        self._register.regroup(counted | (holders & {event.node}), view.first, certain)
+        if is_back and (event.node not in holders or event.node not in self._register.met):
+            return ""
+        return "" if _is_quorum(view, counted, lost.enough_others) else "IsQuorum(.., counted, OthersSize)"
+
+    def _enter(self, event: events.Enter) -> str:
+        before, self._view[event.node] = self._view[event.node], event
+        if not event.move:
+            (self._out.discard if event.node in event.source else self._out.add)(event.node)
+        done = {each.node for each in self._received if each.move >= before.move}
+        is_finished = event.epoch > before.epoch and set(event.source) == set(before.target)
+        return "HaveReceived(view[n])" if is_finished and not set(before.target) <= done.union(before.source) else ""
+
+    def _receive(self, event: events.Receive) -> str:
+        self._out.discard(event.node)
+        covered = max(self._register.state.get(event.node, ((), ()))[1], self._forgotten)
+        missed = sorted(ballot for epoch, ballot in self._owed if epoch < event.move and ballot > covered)
+        return f"Supersedes(n, Receive_move(e)): not {missed[-1]}" if missed else ""
+
+    def _drop(self, event: events.Drop) -> str:
+        self._register.state.pop(event.node, None)
+        self._tiering.lose_record(event.node)
+        return "" if event.node in self._out else "Drop_node(e) \\in out"

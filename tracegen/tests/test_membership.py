@@ -1,0 +1,19 @@
+"""TLC replays a simulated cluster whose membership changes, and refuses one that counts the wrong quorums."""
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from tracegen import scenario as scenarios
+from tracegen.checking import verify
+from tracegen.places import RunPlaces
+from tracegen.swarm.trial import try_seed
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize(("mutants", "status"), [((), "accepted"), (("move-quorum-of-the-target",), "refused")])
+def test_tlc_judges_moves(mutants: tuple[str, ...], status: str, tmp_path: Path) -> None:
+    outcome = try_seed(1, mutants, tmp_path, is_wanted=True, scenario=scenarios.find("members-swapped"))
+    checked = asyncio.run(verify(RunPlaces(Path(outcome.kept)), "--jvms=1"))
+    assert (checked.verdict.status, bool(checked.verdict.refused)) == (status, bool(mutants)), checked.text
