@@ -39,6 +39,7 @@ nav:
       - Monitor: monitoring.md
       - Use the console: console.md
       - Administer a cluster: admin.md
+      - Add and remove nodes: membership.md
       - Connect nodes: nodes.md
       - Restart and reload: restarts.md
       - Upgrade: upgrade.md
