@@ -12,7 +12,7 @@ EXTENDS Naturals, FiniteSets
 Side(replicas, writeQuorum) == [replicas |-> replicas, writeQuorum |-> writeQuorum]
 
 IsMoving(view) == view.source # view.target
-Holders(view) == view.source.replicas \cup view.target.replicas
+NodesOf(view) == view.source.replicas \cup view.target.replicas
 Gaining(view) == view.target.replicas \ view.source.replicas
 
 (* The sizes are those of Register. *)
@@ -24,7 +24,7 @@ BothSize(side) == IF WriteSize(side) > ReadSize(side) THEN WriteSize(side) ELSE 
 
 (* A quorum of the source meets those of the epoch before, one of the target those of the next. *)
 IsQuorum(view, counted, Size(_)) ==
-    /\ counted \subseteq Holders(view)
+    /\ counted \subseteq NodesOf(view)
     /\ Cardinality(counted \cap view.source.replicas) >= Size(view.source)
     /\ Cardinality(counted \cap view.target.replicas) >= Size(view.target)
 =============================================================================

@@ -57,7 +57,7 @@ Init ==
 -----------------------------------------------------------------------------
 (* The register.  Several nodes may take a step at once, so that models can skip orders. *)
 
-Answers(nodes, e) == \A n \in nodes : n \in Holders(epochs[e]) /\ kept[n] <= e
+Answers(nodes, e) == \A n \in nodes : n \in NodesOf(epochs[e]) /\ kept[n] <= e
 
 (* As Found of Register: by ballot, and among floors by the generations that were forgotten. *)
 Newest(rows) ==
@@ -106,9 +106,9 @@ Chosen(b) ==
 Collect(n, e) ==
     /\ e = Now
     /\ ~IsMoving(epochs[e])
-    /\ Answers(Holders(epochs[e]) \cup {n}, e)
+    /\ Answers(NodesOf(epochs[e]) \cup {n}, e)
     /\ row[n].accepted # None
-    /\ \A other \in Holders(epochs[e]) :
+    /\ \A other \in NodesOf(epochs[e]) :
            \/ row[other].accepted = row[n].accepted
            \/ row[other].accepted = None /\ row[other].promised >= row[n].accepted
     /\ row' = [row EXCEPT ![n].exists = FALSE, ![n].accepted = None]
@@ -169,7 +169,7 @@ Abandon == EndAt(Last.source)
 (* The only step that removes a copy.  The node has read the latest epoch by quorum. *)
 Drop(n) ==
     /\ row[n].exists
-    /\ n \notin Holders(Last)
+    /\ n \notin NodesOf(Last)
     /\ kept' = Recorded({n})
     /\ row' = [row EXCEPT ![n] = NoRow]
     /\ UNCHANGED <<epochs, attempt, copy>>

@@ -52,8 +52,8 @@ Exactly(counted) == Group(counted, 1, Cardinality(counted))
 
 (* A head counts as chosen if so many hold it that they include a write quorum of both sides. *)
 Recovering(n, v, counted) ==
-    LET Certain(side) == side.writeQuorum + Cardinality(Holders(v) \ side.replicas)
-    IN  Group((counted \cup {n}) \cap Holders(v), 1, Max(Certain(v.source), Certain(v.target)))
+    LET Certain(side) == side.writeQuorum + Cardinality(NodesOf(v) \ side.replicas)
+    IN  Group((counted \cup {n}) \cap NodesOf(v), 1, Max(Certain(v.source), Certain(v.target)))
 
 GroupFor(e) ==
     CASE Kind(e) = K_Prepare     -> OfSource(view[Prepare_node(e)])
@@ -84,7 +84,7 @@ Counts(n, b, counted, Size(_)) ==
     /\ owed' = (view[n].epoch :> Max(b, (owed @@ (view[n].epoch :> None))[view[n].epoch])) @@ owed
     /\ UNCHANGED <<view, began, gathered, out>>
 
-HasEnough(v, counted) == IsQuorum(v, counted \cap Holders(v), OthersSize)
+HasEnough(v, counted) == IsQuorum(v, counted \cap NodesOf(v), OthersSize)
 
 CountedRightly(e) ==
     /\ Kind(e) = K_Read => IsQuorum(view[Read_node(e)], Read_counted(e), BothSize)
