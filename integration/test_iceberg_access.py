@@ -13,8 +13,8 @@ from impl.access.credentials import ANONYMOUS
 from impl.access.tests.policies import S3, Statement, allow, deny, document
 from impl.api.iam.tests.rig import OWNER, PROPERTIES, arn
 from impl.api.iceberg.api import ROWS
-from impl.api.iceberg.tests.rig import BOB, TABLES, Lake, T, named, new, setting, story
 from impl.tests.moved import assert_moved
+from integration.iceberg_rig import BOB, TABLES, Lake, T, named, new, setting, story
 
 TO_BOB: Statement = {"Principal": {"AWS": "bob"}}
 VENDED = {"x-iceberg-access-delegation": "vended-credentials"}

@@ -9,9 +9,9 @@ from impl import metrics
 from impl.api.iceberg import upkeep
 from impl.api.iceberg.catalog import store
 from impl.api.iceberg.operations.maintenance import expired
-from impl.api.iceberg.tests.rig import TABLES, Lake, T, named, new, setting, story
 from impl.errors import NoQuorum, OutcomeUnknown
 from impl.tests.moved import assert_moved
+from integration.iceberg_rig import TABLES, Lake, T, named, new, setting, story
 from tracegen.systems.amberio.drills.appends import REBASING, SCHEMA, chain, idempotency_key, manifests
 
 

@@ -4,7 +4,7 @@ import json
 from typing import Any
 
 from impl.api.iceberg import upkeep
-from impl.api.iceberg.tests.rig import TABLES, Lake, T, named, new, setting, story
+from integration.iceberg_rig import TABLES, Lake, T, named, new, setting, story
 
 VIEWS = "namespaces/db/views"
 
