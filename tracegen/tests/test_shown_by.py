@@ -135,7 +135,7 @@ SEEDS: Final = range(1, 9)
 """A kill between two steps depends on chance."""
 
 
-@pytest.mark.parametrize("name", sorted(set(SHOWN_BY.values())))
+@pytest.mark.parametrize("name", sorted({*SHOWN_BY.values(), "members-at-random", "members-dead-for-good"}))
 def test_the_honest_server_is_not_accused(name: str, tmp_path: Path) -> None:
     assert try_seed(1, (), tmp_path, scenario=scenarios.find(name)).found == ()
 

@@ -131,14 +131,17 @@ class Healer:
                 return found
 
     async def _different(self, node: str) -> set[int]:
-        """The slots that both nodes hold, on a disk in service, and whose digests differ."""
+        """The slots that both nodes hold, on a disk in service, and whose digests differ.
+
+        A receiver does not count yet: healing would copy its slots a second time, and past the rate limit.
+        """
         theirs = await self._peers.digests(node, self._timing.step_s)
         ours = self._store.digests.all()
         return {
             slot
             for slot, digest in theirs.items()
             if digest != ours.get(slot, 0)
-            and {node, self._node_id} <= set(self._groups[slot].nodes)
+            and {node, self._node_id} <= set(self._groups[slot].source.nodes)
             and self._store.is_serving(slot)
             and slot not in self._store.behind
         }
