@@ -8,6 +8,9 @@ from typing import Any
 from urllib.parse import quote
 
 import pytest
+from botocore.auth import S3SigV4QueryAuth
+from botocore.awsrequest import AWSRequest
+from botocore.credentials import Credentials
 
 from impl.access.tests.policies import S3, allow, document
 from impl.api.s3.tests.botocore_rig import serialised
@@ -203,3 +206,11 @@ def test_a_delete_that_bypasses_governance_is_audited(nodes: Attacked, alice: Ca
     assert [(event["operation"], event["details"]) for event in events] == [
         ("s3_delete_object", f"versionId={version}")
     ]
+
+
+def test_the_holder_of_a_presigned_admin_url_cannot_add_a_body(nodes: Attacked) -> None:
+    origin = f"http://127.0.0.1:{nodes.ports['n1']}"
+    request = AWSRequest("GET", f"{origin}/_admin/v1/audit?limit=1")
+    S3SigV4QueryAuth(Credentials(*OPERATOR), "s3", "us-east-1").add_auth(request)
+    target = request.url.removeprefix(origin)
+    assert [nodes.ask("n1", "GET", target, body).status for body in (None, b'{"limit": 100}')] == [200, 400]

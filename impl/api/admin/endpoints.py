@@ -77,6 +77,8 @@ class Endpoint:
     async def _asked(self, request: Request) -> object:
         body = await read_body(request, BODY_BYTES_MAX if request.identity.root else BODY_BYTES_MAX // 32)
         query = arguments.query_arguments(request.query)
+        if body and "X-Amz-Signature" in query:
+            raise InvalidArgument(f"{self.name}: a presigned URL does not sign the body; put all fields in its query")
         in_query = {name: value for name, value in query.items() if not name.lower().startswith("x-amz-")}
         try:
             in_body = msgspec.json.decode(body or b"{}", type=dict[str, Any])
