@@ -37,7 +37,7 @@ class Tapped:
 @pytest.fixture(scope="module")
 def tapped(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Tapped]:
     root: Path = tmp_path_factory.mktemp("tapped")
-    nodes = S3Nodes(root, 3)
+    nodes = S3Nodes(root, 3, healing={"enabled": False})  # which would ask other nodes, too
     taps = {name: Wiretap(nodes.ports[name]) for name in ("n2", "n3")}
     nodes.routes = {"n1": {name: tap.address for name, tap in taps.items()}}
     with running(nodes):
@@ -109,5 +109,5 @@ def test_an_s3_request_is_one_round_trip(tapped: Tapped, operation: str, argumen
     for _ in range(REPEATS):
         getattr(s3, operation)(**arguments)
     frames, renewals = tapped.frames(), tapped.leased_reads() - before
-    assert Counter(ask=frames["ask"] - renewals, scan=frames["scan"]) == Counter({frame: 2 * REPEATS})
+    assert Counter(ask=frames["ask"], scan=frames["scan"]) == Counter({frame: 2 * REPEATS})
     assert renewals < 2 * REPEATS, "each request has read its bucket"

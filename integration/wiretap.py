@@ -22,7 +22,8 @@ class Wiretap:
     def __init__(self, target_port: int) -> None:
         self.frames: Counter[str] = Counter()
         self.leased_reads = 0
-        """How many of the requests were about a bucket, or another register that is leased."""
+        """Requests about a bucket, or another leased register. They and their answers are not among `frames`."""
+        self._leased_ids: set[int] = set()
         self._target_port = target_port
         self._listening = socket.create_server(("127.0.0.1", 0))
         self.address = f"127.0.0.1:{self._listening.getsockname()[1]}"
@@ -68,11 +69,16 @@ class Wiretap:
                 break
             at = RECORD.size
             while at < end:
-                length, _, kind = HEADER.unpack_from(rest, at)
+                length, request_id, kind = HEADER.unpack_from(rest, at)
                 at += HEADER.size + length
                 if kind in NAMES:
-                    self.frames[NAMES[kind]] += 1
-                if NAMES.get(kind) == "ask":
-                    self.leased_reads += msgspec.msgpack.decode(rest[at - length : at])[1].startswith(LEASED)
+                    self._count_frame(NAMES[kind], request_id, rest[at - length : at])
             rest = rest[end:]
         return rest
+
+    def _count_frame(self, name: str, request_id: int, payload: bytes) -> None:
+        if name == "ask" and msgspec.msgpack.decode(payload)[1].startswith(LEASED):
+            self.leased_reads += 1
+            self._leased_ids.add(request_id)
+        elif name != "answer" or request_id not in self._leased_ids:
+            self.frames[name] += 1
