@@ -13,6 +13,7 @@ from checker.model_command import SPECS
 
 REGISTER = model.read_suite("register", SPECS)
 BUCKET = model.read_suite("bucket", SPECS)
+LEASES = model.read_suite("leases", SPECS)
 TIERING = model.read_suite("tiering", SPECS)
 SMALLEST = 2
 QUICK_TWINS = ["acknowledge-before-quorum", "propose-without-quorum", "stale-read"]
@@ -95,6 +96,12 @@ def test_a_broken_twin_of_the_bucket_is_refuted(twin: model.Twin) -> None:
 
 def test_every_invariant_of_the_bucket_has_a_twin_that_breaks_it() -> None:
     assert BUCKET.unbroken() == []
+
+
+@pytest.mark.deep
+def test_the_model_of_leases_holds() -> None:
+    result = model.check_model(tlc.locate(), LEASES.model("recall"), workers=1, timeout_s=300)
+    assert (result.fault, result.cannot, LEASES.unbroken()) == (None, None, [])
 
 
 def test_the_smallest_model_of_tiering_holds_with_the_promised_number_of_states() -> None:
