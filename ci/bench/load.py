@@ -92,12 +92,14 @@ def wrk(host: str, load: Load, seconds: int) -> Measured:
 def send_once(host: str, load: Load) -> Measured:
     """Send each request exactly once, which wrk cannot do. This client is slower. Any failure ends the benchmark."""
 
+    bodies = {target: os.urandom(load.body_bytes) for target in load.targets}
+
     def send(targets: Sequence[str]) -> list[float]:
         times_ms = []
         with closing(http.client.HTTPConnection(host, timeout=60)) as connection:
             for target in targets:
                 began_s = time.perf_counter()
-                connection.request(load.method, target, os.urandom(load.body_bytes), signed(host, load.method, target))
+                connection.request(load.method, target, bodies[target], signed(host, load.method, target))
                 answer = connection.getresponse()
                 text = answer.read()
                 if answer.status >= 300:

@@ -64,7 +64,7 @@ def cases() -> Iterator[Case]:
         "4 KiB": (4 * KIB, 1000, 16),
         "64 KiB": (64 * KIB, 200, 16),
         "1 MiB": (MIB, 32, 8),
-        "64 MiB": (64 * MIB, 2, 1),
+        "64 MiB": (64 * MIB, 4, 1),
     }
     written = {
         name: Load("PUT", keys(str(size), count), size, at_once) for name, (size, count, at_once) in sizes.items()
@@ -100,9 +100,10 @@ def main(
 
 
 def measure(target: Target, load: Load, seconds: int) -> Row:
-    """Run one load. Objects can be deleted only once, so that load ends when they are gone."""
+    """Run one load. Objects can be deleted only once, and wrk is slow to make large bodies: these are sent once."""
     cpu_s, commits = target.cpu_s(), target.commits()[0]
-    measured = send_once(target.host, load) if load.method == "DELETE" else wrk(target.host, load, seconds)
+    is_once = load.method == "DELETE" or load.body_bytes > MIB
+    measured = send_once(target.host, load) if is_once else wrk(target.host, load, seconds)
     requests = max(measured.requests, 1)
     cpu_us = (target.cpu_s() - cpu_s) / requests * 1e6
     each = (target.commits()[0] - commits) / requests if target.metrics else None
