@@ -77,6 +77,7 @@ nav:
       - Changelog: changelog.md
   - Explanation:
       - Architecture: architecture.md
+      - Performance: performance.md
       - What is proved: evidence.md
       - Decisions: decisions.md
       - Bit rot: bit-rot.md
