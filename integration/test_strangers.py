@@ -28,7 +28,7 @@ from impl.api.s3.operations import ROWS
 from impl.cluster.secret import Secret
 from impl.config.settings import S3Settings
 from impl.doors import RealClock, RealRandom
-from impl.server.main import ClientApis, all_routes
+from impl.server.services import ClientApis, all_routes
 from integration.closed_nodes import ClosedNodes
 from integration.cluster import running
 from integration.test_documents import ROOT

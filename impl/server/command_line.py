@@ -15,9 +15,10 @@ from impl.config.tls import PeerTlsSettings
 from impl.errors import AmberioError
 from impl.host.private_files import PRIVATE_UMASK
 from impl.node.life.opening import accept_copies, initialise
-from impl.server.main import from_cluster, from_file, run, serve
+from impl.server.main import run, serve
 from impl.server.process import version
 from impl.server.program import PROGRAM, complain
+from impl.server.start import from_cluster, from_file
 
 JOIN_WAIT_S: Final = 30.0
 DRAIN_WAIT_S: Final = 30.0

@@ -1,0 +1,140 @@
+"""Builds the APIs of a running node, and the services behind them. listening.py opens the ports."""
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from prometheus_client.registry import Collector
+
+from impl.access.auth import Verifier
+from impl.access.credentials import KeyRing
+from impl.access.iam.directory import Directory
+from impl.api.admin.buckets import BucketsAdmin
+from impl.api.admin.configuration import ConfigurationAdmin
+from impl.api.admin.encryption import EncryptionAdmin
+from impl.api.admin.lifecycle import LifecycleAdmin
+from impl.api.admin.volumes import VolumesAdmin
+from impl.api.archive import ArchiveApi
+from impl.api.encryption.rotation import Rotation
+from impl.api.encryption.service import Encryption
+from impl.api.guard import Guard
+from impl.api.health import HealthApi, checks_of
+from impl.api.http.routes import Route
+from impl.api.iam.api import IamApi
+from impl.api.iceberg.catalog.files import Objects
+from impl.api.metrics import ProcessMetrics, metrics_route
+from impl.api.native import NativeApi
+from impl.api.ownership import OwnershipApi
+from impl.api.s3.api import S3Api
+from impl.api.writers import Writers
+from impl.background import BackgroundTask, every
+from impl.config.settings import Settings
+from impl.doors import RealClock, RealRandom
+from impl.keys.cluster_keys import ClusterKeys
+from impl.keys.master import MasterKeys, configured
+from impl.keys.vault import Vault
+from impl.node.life.running import Running
+from impl.server.administration import Administration
+from impl.server.block import BlockServer
+from impl.server.courier import RealCourier
+from impl.server.extras import Extras
+from impl.server.lakehouse import Lakehouse
+from impl.server.process import NodeProcess
+from impl.server.reloading import Reloads
+from impl.server.upload_metrics import UploadMetrics
+
+
+@dataclass(frozen=True)
+class ClientApis:
+    """The APIs for clients. `guard` authorises all but the lakehouse and S3, which is None if it is disabled."""
+
+    native: NativeApi
+    s3: S3Api | None
+    guard: Guard
+    admin: Sequence[Route] = ()
+    lakehouse: Sequence[Route] = ()
+
+
+def all_routes(
+    node: Running, apis: ClientApis, for_nodes: Sequence[Route], collectors: Sequence[Collector]
+) -> tuple[Route, ...]:
+    """All routes of the node. Client routes are guarded, or, like S3, check access themselves; nodes authenticate each
+    other.
+
+    `integration/test_strangers.py` requests each of them without the right to.
+    """
+    ownership = OwnershipApi(node.node, apis.guard.verifier, RealClock())
+    for_clients = (*apis.native.routes(), *ownership.routes(), metrics_route(collectors))
+    for_clients += tuple(apis.admin)
+    for_clients += health_of(node).routes()
+    if node.tiering is not None:
+        for_clients += ArchiveApi(node.node, node.tiering).routes()
+    return (
+        *apis.guard.guarded(for_clients),
+        *apis.lakehouse,
+        *for_nodes,
+        *(apis.s3.routes() if apis.s3 is not None else ()),
+    )
+
+
+def health_of(node: Running) -> HealthApi:
+    """The health checks of a node."""
+    return HealthApi(checks_of(node.node), RealClock())
+
+
+class Services:
+    """The APIs of one node. Its `tasks` must be started, and `close` called. Raises ConfigError."""
+
+    def __init__(self, node: Running, keys: KeyRing, process: NodeProcess, reloads: Reloads) -> None:
+        settings, clock, random = reloads.settings, RealClock(), RealRandom()
+        cluster_keys = ClusterKeys(node.node, _master_keys(settings))
+        vault = None if settings.encryption.vault is None else Vault(settings.encryption.vault)
+        encryption = Encryption(node.node, cluster_keys, random, vault)
+        writers = Writers(node.node, settings.s3.rules)
+        rotation = Rotation(node.node, cluster_keys, clock, settings.encryption.rotation_grace_s, writers.outboxes)
+        reloads.register("master keys", _master_keys, rotation.take_over, covers=("encryption.keys",))
+
+        directory = Directory(node.node, keys, cluster_keys, clock, random)
+        verifier = Verifier(keys, settings.s3.region, settings.s3.simple_keys, settings.s3.signature_v2, directory)
+        iam = IamApi(node.node, verifier, settings.access.oidc_issuers)
+        self.s3 = s3 = S3Api(
+            node.node, settings.s3, verifier, clock, iam=iam.handle, encryption=encryption, writers=writers
+        )
+        quotas = s3.buckets.quotas
+        guard = Guard(node.node, verifier, clock, settings.native, settings.monitoring, s3.bucket_guard, quotas=quotas)
+        lakehouse = Lakehouse(Objects(writers, encryption, s3.bucket_guard, random), verifier, settings)
+        self.block = BlockServer(settings, node.node)
+        self.extras = Extras(settings)
+
+        self.admin = Administration(settings, node, process, directory)
+        admin_routes = self.admin.routes(
+            VolumesAdmin(self.block.service, self.admin.relay),
+            BucketsAdmin(node.node, quotas, random),
+            ConfigurationAdmin(node.node, cluster_keys, random),
+            EncryptionAdmin(rotation),
+            LifecycleAdmin(s3.buckets),
+            lakehouse.admin,
+        )
+        native = NativeApi(node.node, encryption, writers)
+        self.apis = ClientApis(native, s3 if settings.s3.enabled else None, guard, admin_routes, lakehouse.routes)
+
+        node.run(s3.jobs(RealCourier()))
+        node.run(UploadMetrics(node, s3.upload_meter, clock))
+        node.run(lakehouse)
+        usage = ProcessMetrics(clock)
+        node.collectors += (rotation, self.block.service, verifier.stages, usage, self.extras.grpc_metrics)
+        measuring = BackgroundTask("loop delay", usage.measure_delay, every(clock, 0), rests_first=False)
+        self.tasks = (measuring, rotation.task, self.admin.task, *self.block.service.tasks)
+
+    async def drain(self, drain_s: float) -> None:
+        """Give gRPC calls and attached volumes so many seconds to finish."""
+        await asyncio.gather(self.extras.drain(drain_s), self.block.close(drain_s))
+
+    async def close(self) -> None:
+        """End all calls, and write out the remaining spans and audit events."""
+        await self.extras.close()
+        await self.admin.close()
+
+
+def _master_keys(settings: Settings) -> MasterKeys:
+    return configured(settings.encryption, settings.auth.cluster_secret)

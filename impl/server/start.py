@@ -1,0 +1,112 @@
+"""Gets the configuration of a node, from a file or from another node, and checks it. main.py runs the node."""
+
+import os
+import ssl
+from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
+
+import msgspec
+
+from impl.access.keys_file import read as read_keys
+from impl.cluster.registry.agreement import Agreed, agree, registry_of
+from impl.cluster.registry.embedded import Wanted
+from impl.cluster.registry.file import EveryDisk
+from impl.config.file import Tree, examine, load, read_tree
+from impl.config.section import Faults
+from impl.config.settings import NodeSettings, Settings
+from impl.config.tls import PeerTlsSettings, peer_context, server_context
+from impl.errors import ConfigError
+from impl.protocol.placement import Site
+from impl.server.sharing import Shared, share
+
+
+class Start(msgspec.Struct, frozen=True):
+    """A node to run: its identity, its cluster, and what it sends to joining nodes.
+
+    `reread` reads the configuration again; None if there is no file.
+    """
+
+    settings: Settings
+    me: NodeSettings
+    agreed: Agreed
+    shared: Shared
+    reread: Callable[[], Settings] | None = None
+
+
+def from_file(config: Path, node_id: str | None) -> Start:
+    """A node with a configuration file."""
+    file = config.absolute()
+    tree = read_tree(file)
+    settings, me = _checked(tree, file, node_id)
+    agreed = agree(EveryDisk([disk.path for disk in me.disks]), registry_of(settings.registry), _wanted(settings))
+    return Start(settings, me, agreed, share(agreed.cluster, tree), partial(load, file, os.environ))
+
+
+def _checked(tree: Tree, file: Path, node_id: str | None) -> tuple[Settings, NodeSettings]:
+    """The settings of the cluster and of one node; without an id, of its only node.
+
+    Raises ConfigError with all faults, both in the configuration and in the files that it names.
+    """
+    settings, faults = examine(tree, os.environ, file.name, file)
+    faults.gather(lambda: settings.node(node_id))
+    _check_files(settings, faults)
+    return settings, settings.node(node_id)
+
+
+def _check_files(settings: Settings, faults: Faults) -> None:
+    """Check the files that the settings name, and raise ConfigError with all faults so far."""
+    faults.gather(lambda: read_keys(settings.s3.credentials_file))
+    if settings.tls is not None and settings.tls.certificate_file.name and settings.tls.key_file.name:
+        faults.gather(lambda: tls_context(settings))
+    if (peer_tls := settings.peer_tls) is not None and all(file.name for file in msgspec.structs.astuple(peer_tls)):
+        faults.gather(lambda: peer_context(peer_tls, is_server=True))
+    faults.raise_any()
+
+
+def from_cluster(
+    url: str,
+    node_id: str,
+    disks: Sequence[str],
+    *,
+    secret_file: Path | None,
+    peer_tls: PeerTlsSettings | None,
+    wait_s: float,
+) -> Start:
+    """A node that fetches its configuration from another one."""
+    from impl.server import joining  # late: a plain start needs no HTTP client
+
+    secret = joining.secret_of(os.environ, secret_file)
+    tls = peer_context(peer_tls, is_server=False) if peer_tls else None
+    joined = joining.join(url, node_id, disks, secret=secret, environment=os.environ, wait_s=wait_s, tls=tls)
+    settings = joined.settings
+    _check_files(settings, Faults(joined.source))
+    me = settings.node(node_id)
+    seed = joining.SeedRegistry(url, joined.shared.record)
+    agreed = agree(EveryDisk([disk.path for disk in me.disks]), seed, _wanted(settings))
+    if disks:
+        joining.keep(joined, me.disks[0].path)
+    if joined.notice:
+        agreed = msgspec.structs.replace(agreed, notice=joined.notice)
+    return Start(settings, me, agreed, joined.shared)
+
+
+def tls_context(settings: Settings) -> ssl.SSLContext:
+    """The context for clients; raises ConfigError."""
+    if settings.tls is None:
+        raise ConfigError("tls is missing, but this node serves TLS; restart it to end that")
+    return server_context(settings.tls)
+
+
+def _wanted(settings: Settings) -> Wanted:
+    return Wanted(
+        namespace=settings.registry.namespace,
+        sites=tuple(
+            Site(node.node_id, node.rack, sum(disk.weight for disk in node.disks))
+            for node in settings.nodes
+            if not node.is_added
+        ),
+        factor=settings.replication.factor,
+        min_write_replicas=settings.replication.min_write_replicas,
+        total_slots=settings.replication.total_slots,
+    )
