@@ -7,7 +7,7 @@ import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from impl.access.bucket import CannedAcl
+from impl.access.acl import PRIVATE, PUBLIC_READ
 from impl.api.s3.wire.errors import InvalidBucketName
 from impl.api.s3.wire.metadata import of_acl, with_tags
 from impl.api.s3.wire.names import check_bucket_name
@@ -95,7 +95,7 @@ values = st.text(
 dates = st.sampled_from(("Thu, 01 Dec 1994 16:00:00 GMT", "0", "Thursday, 01-Dec-94 16:00:00 GMT"))
 tags = st.dictionaries(st.text("ab é_=+@:/", min_size=1, max_size=9), st.text("ab é_=+@:/", max_size=9), max_size=10)
 rights = st.builds(
-    lambda tags, is_public: dict(with_tags(of_acl(CannedAcl("public-read" if is_public else "private")), tags)),
+    lambda tags, is_public: dict(with_tags(of_acl(PUBLIC_READ if is_public else PRIVATE), tags)),
     tags.map(lambda found: [Tag(key, value) for key, value in found.items()]),
     st.booleans(),
 )
