@@ -102,13 +102,17 @@ InItsEpoch(e) ==
              Counts(Acknowledge_node(e), Acknowledge_ballot(e), Acknowledge_counted(e), WriteSize)
       [] OTHER -> CountedRightly(e) /\ UNCHANGED epochVars
 
+(* In an action, TLC makes a successor for each witness of an \E, and under an \A for each *)
+(* combination of witnesses.  It evaluates a comparison just once.                         *)
+Once(guard) == guard = TRUE
+
 HaveReceived(v) ==
     \A n \in Gaining(v) : \E e \in All(K_Receive) : Receive_node(e) = n /\ Receive_move(e) >= v.move
 
 Finishes(v, next) == next.epoch > v.epoch /\ next.source.replicas = v.target.replicas
 
 ReplayEnter(e) ==
-    /\ Finishes(view[Enter_node(e)], ViewOf(e)) => HaveReceived(view[Enter_node(e)])
+    /\ Finishes(view[Enter_node(e)], ViewOf(e)) => Once(HaveReceived(view[Enter_node(e)]))
     /\ view' = [view EXCEPT ![Enter_node(e)] = ViewOf(e)]
     /\ out' = IF Enter_move(e) # 0 THEN out
               ELSE (out \ {Enter_node(e)}) \cup ({Enter_node(e)} \ Enter_source(e))
@@ -120,7 +124,7 @@ Supersedes(n, move) ==
         \E e \in All(K_Collect) : Collect_was_promised(e) >= owed[epoch]
 
 ReplayReceive(e) ==
-    /\ Supersedes(Receive_node(e), Receive_move(e))
+    /\ Once(Supersedes(Receive_node(e), Receive_move(e)))
     /\ out' = out \ {Receive_node(e)}
     /\ UNCHANGED <<vars, tieringVars, view, began, gathered, owed>>
 

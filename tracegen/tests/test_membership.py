@@ -17,3 +17,11 @@ def test_tlc_judges_moves(mutants: tuple[str, ...], status: str, tmp_path: Path)
     outcome = try_seed(1, mutants, tmp_path, is_wanted=True, scenario=scenarios.find("members-swapped"))
     checked = asyncio.run(verify(RunPlaces(Path(outcome.kept)), "--jvms=1"))
     assert (checked.verdict.status, bool(checked.verdict.refused)) == (status, bool(mutants)), checked.text
+
+
+@pytest.mark.deep
+def test_tlc_replays_many_epochs_with_forgotten_deletions(tmp_path: Path) -> None:
+    """Without `Once` of MembershipTrace, the time for this is exponential in the number of epochs."""
+    outcome = try_seed(1, (), tmp_path, is_wanted=True, scenario=scenarios.find("members-rolling"))
+    checked = asyncio.run(verify(RunPlaces(Path(outcome.kept)), "--jvms=1"))
+    assert checked.verdict.status == "accepted", checked.text
