@@ -236,7 +236,9 @@ class Lister:
         return chosen
 
     async def _having(self, node: str, deletions: list[tuple[str, Ballot]]) -> list[tuple[str, Ballot]]:
-        """Those of the deletions that a node has accepted."""
+        """Those of the deletions that a node has accepted, in slots that it still holds."""
+        if node not in self._has_only_own:
+            deletions = [row for row in deletions if node in self._locate(row[0])[1].nodes]
         try:
             if node == self._node_id:
                 lacking = await self._store.lacking(deletions)

@@ -242,3 +242,16 @@ def test_a_deletion_is_not_marked_because_of_a_reply_from_before_a_disk_was_lost
     agreement = DeletionAgreement(seen_by("n1", GROUP), store, peers, clock=clock, timing=Timing())
     asyncio.run(agreement.look())
     assert bool(store.agreed) != is_lost
+
+
+def test_a_deletion_on_a_node_that_has_lost_the_slot_does_not_count() -> None:
+    """It reached only n1 and n0 while the slot moved between them, so reads at n2 and n3 find the object."""
+    live, deleted = register(5, is_live=True), register(7, is_live=False)
+    replicas = Replicas([Path((deleted, live, live), frozenset({True}))], {"n0", *NODES})
+    replicas.stores["n0"] = replicas.stores["n1"]
+    topology = seen_by("n1", GROUP)
+    topology.epoch, topology.nodes = 3, ["n0", *NODES]
+    reader, peers = cast(Reader, replicas), cast(Peers, replicas)
+    lister = Lister(topology, replicas.stores["n1"], reader, peers, NoTrace(), timing=Timing())
+    page = asyncio.run(lister.page("", 10, None, include_deleted=False))
+    assert page.items or replicas.read, "it is left out, though nothing has had the deletion chosen"
