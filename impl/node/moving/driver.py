@@ -57,6 +57,8 @@ class Driver:
         """The membership with a node declared dead that has been down for too long, if others can take its place."""
         now_s = self._common.clock.monotonic_s()
         down = [node for node in now.serving if self._common.liveness.status(node).status == "down"]
+        if 2 * len(down) >= len(now.serving):
+            self._down_since_s.clear()  # the fault may be the network's, and the last node to reconnect is not dead
         self._down_since_s = {node: self._down_since_s.get(node, now_s) for node in down}
         if not now.pace.dead_after_s or len(set(now.nodes("active")).difference(down)) < now.factor:
             return None

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Final
 
-from impl.errors import AmberioError, NotReady
+from impl.errors import AmberioError, BadBytes, InternalError, NotReady
 from impl.model import UPLOAD_PARTS_START, Register
 from impl.node.life.wiring import Common
 from impl.node.moving import calls
@@ -47,7 +47,13 @@ class Inventory:
             case calls.CheckRows(after, only):
                 return await (self._at(only) if only else self._page(after))
             case calls.CheckPart(slot, digest):
-                return await self._parts.check(slot, digest) is not None
+                return await self._is_good(slot, digest)
+
+    async def _is_good(self, slot: int, digest: str) -> bool:
+        try:
+            return await self._parts.check(slot, digest) is not None
+        except (BadBytes, InternalError):  # rotten, or on a sector that cannot be read
+            return False
 
     async def _fence(self, slots: Sequence[int]) -> None:
         """After this, the disk has all that this node ever answers in earlier epochs (spec: Fence)."""

@@ -16,10 +16,10 @@ from collections.abc import Collection
 from contextlib import suppress
 from typing import Final
 
-from impl.errors import NeverWritten, NotReady
+from impl.errors import NeverWritten, NotReady, PeerError
 from impl.model import VIRGIN, Register
 from impl.node.life.wiring import Common
-from impl.node.moving.calls import Calls, Floors, GetFloors, ListParts, ListPaths, Paths, Progress, outcomes
+from impl.node.moving.calls import Calls, CheckPart, Floors, GetFloors, ListParts, ListPaths, Paths, Progress, outcomes
 from impl.node.moving.throttle import Throttle
 from impl.node.request.coordinator import Coordinator
 from impl.protocol import events
@@ -107,7 +107,7 @@ class Transfer:
             if wanted and node != self._node_id:
                 for part in await self._calls.ask(node, ListParts(wanted), list[tuple[int, str]]):
                     if part not in here:
-                        with suppress(NeverWritten):  # collected or evicted since
+                        with suppress(NeverWritten):  # collected or evicted since, or unreadable there
                             await self._take_part(node, *part)
                             here.add(part)
 
@@ -115,10 +115,19 @@ class Transfer:
         self._check_wanted()
         parts = self._common.parts
         if await parts.missing(slot, [digest]):
-            chunks = await self._common.peers.get_part(node, slot, digest, self._common.timing.part_s)
+            chunks = await self._get_part(node, slot, digest)
             await parts.put(slot, digest, chunks)
             self._progress.size_bytes += sum(map(len, chunks))
             await self._throttle.spend(sum(map(len, chunks)))
+
+    async def _get_part(self, node: str, slot: int, digest: str) -> list[bytes]:
+        """Raises NeverWritten if the node has no good copy. No head that needs the part is accepted without it."""
+        try:
+            return await self._common.peers.get_part(node, slot, digest, self._common.timing.part_s)
+        except PeerError as error:
+            if await self._calls.ask(node, CheckPart(slot, digest), bool):
+                raise
+            raise NeverWritten(str(error)) from error
 
     async def _take_paths(self, after: str) -> str | None:
         """Copy the next paths, as far as all pages go; returns where that is, None at the end."""
