@@ -65,7 +65,7 @@ class Session:
             case Opcode.DATA_OUT:
                 self._transfers.arrived(request.word(20), request.word(40), request.segment, number=request.word(36))
             case Opcode.TASK_MANAGEMENT if self._nexus is not None:
-                response = self._manage(self._nexus, request)
+                response = await self._manage(self._nexus, request)
                 self._link.send(Header(Opcode.TASK_MANAGEMENT_RESPONSE, request.tag, response=response))
             case Opcode.TEXT:
                 await self._text(request)
@@ -116,10 +116,12 @@ class Session:
             self._link.send(header, content[offset : offset + step])
         return len(offsets)
 
-    def _manage(self, nexus: Nexus, request: Pdu) -> int:
+    async def _manage(self, nexus: Nexus, request: Pdu) -> int:
         function = request.flags & ~FINAL
         if any(request.lun) and function <= Function.LOGICAL_UNIT_RESET:
             return NO_SUCH_LUN
+        if function >= Function.CLEAR_TASK_SET:
+            await nexus.disk.refresh()  # these affect other hosts, so this one must still be admitted
         match function:
             case Function.ABORT_TASK:
                 if request.word(20) not in self._requests:

@@ -112,4 +112,9 @@ async def _run(controller: Controller, queue: Queue) -> None:
             command = await queue.next_command()
         if len(queue.connection.requests) > 2 * QUEUE_ENTRIES:
             raise Violation("more NVMe commands than the queue has entries")
-        queue.connection.start(command.id, answer(command))
+        if controller.namespace is not None:
+            queue.connection.start(command.id, answer(command))
+        elif command.lacks_data:
+            queue.complete(command, status=Status.INVALID_FIELD)
+        else:
+            await answer(command)  # anybody may discover, so only one answer is held at a time

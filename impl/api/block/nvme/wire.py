@@ -68,6 +68,11 @@ class Command(NamedTuple):
         """The length of its data, in either direction."""
         return self.dword(8)
 
+    @property
+    def lacks_data(self) -> bool:
+        """Has it data for the controller that did not come in its capsule?"""
+        return self.opcode & 3 == 1 and self.size_bytes > 0 and not self.received
+
     def dword(self, index: int) -> int:
         """Command dword 0 to 15."""
         return self.number(4 * index, 4)
@@ -111,8 +116,7 @@ class Queue:
         """The command with all of the host's data. Raises Failed if it announces too much."""
         if command.size_bytes > TRANSFER_BYTES_MAX:
             raise Failed(Status.INVALID_FIELD)
-        is_to_controller = command.opcode & 3 == 1
-        if command.received or not is_to_controller or not command.size_bytes:
+        if not command.lacks_data:
             return command
         with self._transfers.expect(0, command.size_bytes) as (tag, received):
             self._send(R2T, struct.pack("<HHII4x", command.id, tag, 0, command.size_bytes))

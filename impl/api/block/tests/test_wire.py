@@ -6,6 +6,7 @@ import ssl
 import struct
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 
 import pytest
 from hypothesis import given
@@ -13,6 +14,7 @@ from hypothesis import strategies as st
 
 from impl.api.block.iscsi.target import PREFIX, IscsiServer
 from impl.api.block.nbd.handshake import NbdServer
+from impl.api.block.nvme.target import DISCOVERY, NvmeServer
 from impl.api.block.scsi.commands import COMMANDS, execute
 from impl.api.block.scsi.task import Failed, Nexus, Task, Unit
 from impl.api.block.serving import Connection, Port, digest
@@ -174,5 +176,43 @@ def test_any_scsi_command_ends_with_a_status(fields: list[int], size_bytes: int)
             for opcode, action in COMMANDS:
                 cdb = bytes((opcode, fields[0] if action is None else action, *fields[1:]))
                 assert await scsi(disk, "a", cdb, bytes(fields * 35)[:size_bytes]) in (0, 2, 0x18)
+
+    asyncio.run(check())
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("function", [4, 5, 6, 7])
+def test_a_host_that_was_shut_out_cannot_abort_the_commands_of_others(function: int) -> None:
+    async def check() -> None:
+        async with client_of(lambda rig: IscsiServer(rig.gateway, VolumeSettings(("iscsi",)), {}).serve) as client:
+            assert await log_in(client, 0x87, "") == (0, True)
+            await client.rig.operations.configure("v", hosts=("chap:alice",))
+            client.send(struct.pack(">BB46x", 0x42, 0x80 | function))
+            assert await client.reader.read(48) == b""
+
+    asyncio.run(check())
+
+
+@pytest.mark.deep
+def test_a_stranger_cannot_pile_up_answers_of_nvme_discovery() -> None:
+    """Each command of 72 bytes asks for a MiB."""
+    connections = list[Connection]()
+
+    def capsule(entry: bytes, content: bytes = b"") -> bytes:
+        return struct.pack("<4BI64s", 4, 0, 72, 72 if content else 0, 72 + len(content), entry) + content
+
+    async def serve(rig: Rig, connection: Connection) -> None:
+        connections.append(connection)
+        await NvmeServer(rig.gateway, {"n1": connection.local}).serve(connection)
+
+    async def check() -> None:
+        async with client_of(lambda rig: partial(serve, rig)) as client:
+            client.send(struct.pack("<4BI120x", 0, 0, 128, 0, 128))
+            client.send(capsule(b"\x7f\0\0\0\1", struct.pack("256x768s", DISCOVERY.encode())))
+            assert await client.take("<150xH") == (0,)
+            client.send(b"".join(capsule(struct.pack("<BxH28xI4xB", 2, n, 2**20, 0x70)) for n in range(32)))
+            for _ in range(32):
+                assert await client.take(f"<32xQ{2**20 - 16}x22xH") == (1, 0)
+                assert connections[0].writer.transport.get_write_buffer_size() < 2**21
 
     asyncio.run(check())
