@@ -75,8 +75,9 @@ def _long_history(node: _Node) -> None:
         first | {"snapshot-id": n, "parent-snapshot-id": n - 1, "sequence-number": n} for n in numbers
     ]
     metadata |= {"current-snapshot-id": SNAPSHOTS, "last-sequence-number": SNAPSHOTS}
-    node.send("PUT", "/lake/long.json", metadata)
-    node.send("POST", f"{DB}/register", {"name": "long", "metadata-location": "s3://lake/long.json"})
+    location = f"{metadata['location']}/metadata/long.json"
+    node.send("PUT", appends.path_of(location), metadata)
+    node.send("POST", f"{DB}/register", {"name": "long", "metadata-location": location})
     with node.measuring(f"a commit to {SNAPSHOTS:,} snapshots"):
         assert node.send("POST", f"{DB}/tables/long", appends.append(metadata, [], 2**40, 2).commit).status == 200
     with node.measuring("loading them"):

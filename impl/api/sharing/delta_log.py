@@ -25,7 +25,7 @@ class DeltaLog:
     """The `History` of the table in the directory of `io`."""
 
     def __init__(self, io: BucketIO) -> None:
-        self._io = io
+        self._io = io.for_rows()
         self._log = f"{io.files.directory}/_delta_log"
         self._checkpoints: dict[tuple[int, int], list[str]] = {}
         self._replayed: tuple[int, Json, dict[str, Json]] = (-1, {}, {})

@@ -1,33 +1,40 @@
 """Lets pyiceberg, in a thread, use `Files` on the node's event loop. It gets no other way to a disk or a network."""
 
 import asyncio
+import copy
 import io
 from collections.abc import Coroutine
 from typing import Any, Final, TypeVar
 
 import pyarrow
 from pyiceberg.avro import file as avro_file
-from pyiceberg.avro.decoder import StreamingBinaryDecoder
 from pyiceberg.io import FileIO, InputFile, OutputFile
 
 from impl.api.iceberg.catalog.files import Files
 from impl.api.iceberg.errors import NoSuchFile
+from impl.api.iceberg.formats.decoding import StrictDecoder, modest_rows, plain_avro
 
 FILE_BYTES_MAX: Final = 256 * 1024 * 1024
 TIMEOUT_S: Final = 300.0
 T = TypeVar("T")
 
-# The compiled decoder trusts the lengths in a file and reads beyond its buffer, and clients write these files.
-vars(avro_file)["new_decoder"] = StreamingBinaryDecoder
+vars(avro_file)["new_decoder"] = StrictDecoder
 
 
 class BucketIO(FileIO):
-    """Make it on the event loop, and use it in another thread. Files are read and written whole."""
+    """Make it on the event loop, and use it in another thread. Files are read whole, and must be Avro."""
 
     def __init__(self, files: Files) -> None:
         super().__init__()
         self.files = files
+        self.checked = plain_avro
         self._loop = asyncio.get_running_loop()
+
+    def for_rows(self) -> "BucketIO":
+        """The same directory, to read data files and Delta logs instead of Avro."""
+        other = copy.copy(self)
+        other.checked = modest_rows
+        return other
 
     def new_input(self, location: str) -> InputFile:
         """A file to read."""
@@ -61,7 +68,8 @@ class _File(InputFile, OutputFile):
             return False
 
     def open(self, seekable: bool = True) -> Any:
-        return pyarrow.BufferReader(self._bucket.wait(self._bucket.files.read(self.location, FILE_BYTES_MAX)))
+        content = self._bucket.wait(self._bucket.files.read(self.location, FILE_BYTES_MAX))
+        return pyarrow.BufferReader(self._bucket.checked(content))
 
     def create(self, overwrite: bool = False) -> Any:
         return _Output(self.location, self._bucket)

@@ -6,7 +6,6 @@ so only that list is written again. A snapshot's claim to be an append is not tr
 
 import asyncio
 import io
-import zlib
 from contextlib import suppress
 from typing import Any, Final
 
@@ -15,6 +14,7 @@ from fastavro.schema import SchemaParseException
 
 from impl.api.iceberg.catalog.files import Files
 from impl.api.iceberg.errors import CatalogError
+from impl.api.iceberg.formats.decoding import plain_avro
 from impl.api.iceberg.formats.tables import REBASED_FROM, Change, Json, ancestry, decode, refusing, snapshots_of
 
 PROPERTY: Final = "commit.rebase-appends"
@@ -28,7 +28,7 @@ async def rebased(change: Change, base: Json, files: Files, location: str) -> Ch
     """The commit on top of `base`, with its new manifest list written to `location`; None if it stays as it is."""
     if [update.get("action") for update in change.updates] != ["add-snapshot", "set-snapshot-ref"]:
         return None
-    with suppress(CatalogError, zlib.error, SchemaParseException), refusing("Cannot rebase"):
+    with suppress(CatalogError, SchemaParseException), refusing("Cannot rebase"):
         snapshot, ref = change.updates[0]["snapshot"], change.updates[1]
         parent_id, branch = snapshot.get("parent-snapshot-id"), base["refs"][ref["ref-name"]]
         on_branch = [each for each in change.requirements if each.get("ref") == ref["ref-name"]]
@@ -114,5 +114,5 @@ def _check_inherits(manifest: bytes) -> None:
 
 
 def _read(content: bytes) -> tuple[Json, list[Any]]:
-    reader = fastavro.reader(io.BytesIO(content))
+    reader = fastavro.reader(io.BytesIO(plain_avro(content)))
     return decode(reader.metadata["avro.schema"].encode()), list(reader)

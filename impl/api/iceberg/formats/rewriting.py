@@ -6,9 +6,9 @@ from collections.abc import Iterator, Sequence
 from functools import reduce
 from typing import Final
 
+import pyarrow
 from pyiceberg.expressions import And, BooleanExpression, parser
 from pyiceberg.expressions.visitors import bind
-from pyiceberg.io import FileIO
 from pyiceberg.io.pyarrow import ArrowScan, write_file
 from pyiceberg.manifest import DataFile, ManifestEntry, ManifestFile, write_manifest, write_manifest_list
 from pyiceberg.schema import Schema
@@ -20,11 +20,14 @@ from pyparsing import ParseBaseException
 
 from impl.api.iceberg.catalog.entries import DataFilter
 from impl.api.iceberg.errors import CatalogError, Forbidden
+from impl.api.iceberg.formats.file_io import BucketIO
 from impl.api.iceberg.formats.scans import ALL_ROWS, Table, field_ids
 from impl.api.iceberg.formats.tables import Change, Json, as_json, committed, refusing
 
 GROUP_BYTES_MAX: Final = 64 * 1024 * 1024
-"""How much Parquet is merged into one file; its rows are in memory at once."""
+"""How much Parquet is merged into one file, by the sizes that manifests claim."""
+ROWS_BYTES_MAX: Final = 512 * 1024 * 1024
+"""No further file is read while so many bytes of rows are in memory."""
 REWRITTEN_BYTES_MAX: Final = 1024 * 1024 * 1024
 """For one compaction, or one filtered copy."""
 _OF_DATA_FILE: Final = (
@@ -44,7 +47,7 @@ def row_filter(text: str, schema: Schema) -> BooleanExpression:
         return expression
 
 
-def filtered(table: Table, filters: Sequence[DataFilter], io: FileIO, location: str) -> Json:
+def filtered(table: Table, filters: Sequence[DataFilter], io: BucketIO, location: str) -> Json:
     """Copy what passes all filters to `location`, and return the copy's metadata. Raises Forbidden, CatalogError.
 
     The copy has no history, statistics, partitions or properties of the table: they could show what is hidden.
@@ -63,7 +66,7 @@ def filtered(table: Table, filters: Sequence[DataFilter], io: FileIO, location: 
         tasks = table.tasks(model.current_snapshot_id, rows)
         if _size_bytes(tasks) > REWRITTEN_BYTES_MAX:
             raise CatalogError(f"the server filters at most {REWRITTEN_BYTES_MAX} bytes of a table, and this has more")
-        scan = ArrowScan(model, table.io, shown, rows)
+        scan = ArrowScan(model, table.io.for_rows(), shown, rows)
         added = [file for group in _packed(tasks) for file in _rewrite(scan, group, copy, Record())]
         return committed(_Snapshot(copy).commit("append", added, set(), model.last_updated_ms), copy.metadata, "", 0)
 
@@ -75,7 +78,8 @@ def merged(table: Table, below_bytes: int) -> tuple[list[DataFile], set[str]]:
         for task in _without_deletes(table):
             if task.file.file_size_in_bytes < below_bytes and task.file.spec_id == model.default_spec_id:
                 small[task.file.partition].append(task)
-        scan, added, done = ArrowScan(model, table.io, model.schema(), ALL_ROWS), list[DataFile](), list[FileScanTask]()
+        scan = ArrowScan(model, table.io.for_rows(), model.schema(), ALL_ROWS)
+        added, done = list[DataFile](), list[FileScanTask]()
         for partition, tasks in small.items():
             for group in _packed(tasks):
                 if len(group) > 1 and _size_bytes(done) < REWRITTEN_BYTES_MAX:
@@ -107,8 +111,19 @@ def _packed(tasks: Sequence[FileScanTask]) -> Iterator[list[FileScanTask]]:
     return PackingIterator(tasks, GROUP_BYTES_MAX, 1, lambda task: task.file.file_size_in_bytes)
 
 
+def _decoded(scan: ArrowScan, tasks: list[FileScanTask]) -> Iterator[pyarrow.Table]:
+    held, held_bytes = [], 0
+    for task in tasks:
+        if rows := scan.to_table([task]):
+            held.append(rows)
+            held_bytes += rows.nbytes
+        if held and (held_bytes >= ROWS_BYTES_MAX or task is tasks[-1]):
+            yield pyarrow.concat_tables(held, promote_options="permissive")
+            held, held_bytes = [], 0
+
+
 def _rewrite(scan: ArrowScan, tasks: list[FileScanTask], into: Table, partition: Record) -> Iterator[DataFile]:
-    if rows := scan.to_table(tasks):
+    for rows in _decoded(scan, tasks):
         task = WriteTask(uuid.uuid4(), 0, into.model.schema(), rows.to_batches())
         for file in write_file(into.io, into.model, iter([task])):
             yield DataFile.from_args(partition=partition, **{name: getattr(file, name) for name in _OF_DATA_FILE})

@@ -6,13 +6,13 @@ from typing import Any, Final
 from pyiceberg.catalog.rest.scan_planning import PlanTableScanRequest
 from pyiceberg.conversions import to_json
 from pyiceberg.expressions import AlwaysTrue, BooleanExpression
-from pyiceberg.io import FileIO
 from pyiceberg.manifest import DataFile, ManifestEntry, ManifestEntryStatus, ManifestFile, read_manifest_list
 from pyiceberg.schema import Schema
 from pyiceberg.table import FileScanTask, ManifestGroupPlanner
 from pyiceberg.table.metadata import TableMetadata
 
 from impl.api.iceberg.errors import CatalogError
+from impl.api.iceberg.formats.file_io import BucketIO
 from impl.api.iceberg.formats.tables import Json, ancestry, parsed, refusing, snapshots_of, with_snapshots
 
 FILES_MAX: Final = 100_000
@@ -26,7 +26,7 @@ class Table:
     `model` has no properties but the name mapping: others would have pyiceberg import the classes that they name.
     """
 
-    def __init__(self, metadata: Json, io: FileIO) -> None:
+    def __init__(self, metadata: Json, io: BucketIO) -> None:
         harmless = {k: v for k, v in metadata.get("properties", {}).items() if k == "schema.name-mapping.default"}
         self.metadata = metadata
         self.io = io

@@ -74,7 +74,8 @@ async def commit_transaction(call: Call) -> Answer:
     named = [(_admitted(await call.find("table", change.identifier.whole), change), change) for change in changes]
 
     async def apply_all(transaction: Transaction[Entry]) -> list[tuple[Resource, Version]]:
-        return [(table, await apply(table, change, transaction)) for table, change in named]
+        """Keeps only the totals: the metadata of all tables together may be gigabytes."""
+        return [(table, (await apply(table, change, transaction))._replace(content=b"")) for table, change in named]
 
     for table, version in await call.change(min(table.path for table, _ in named), apply_all) or ():
         observe(table, version)

@@ -4,6 +4,7 @@ Both are sessions of STS whose policy names only that directory, so S3 itself en
 request names in its headers or body.
 """
 
+import re
 from datetime import UTC, datetime
 from typing import Final, Literal
 from urllib.parse import parse_qs, unquote_plus, urlsplit
@@ -15,10 +16,12 @@ from impl.access.auth.canonical import canonical_pairs, canonical_path, canonica
 from impl.access.auth.payload import UNSIGNED
 from impl.access.auth.signing import ALGORITHM, Scope, sign, signing_key, string_to_sign
 from impl.access.iam.sessions import Temporary
+from impl.api.iceberg.catalog.entries import is_within
 from impl.api.iceberg.catalog.files import SCHEME, Files, key_of
 from impl.api.iceberg.catalog.resources import Resource
 from impl.api.iceberg.errors import Forbidden
 from impl.api.iceberg.formats.tables import Json, refusing
+from impl.api.s3.wire.names import copy_source
 
 LIFETIME_S: Final = 3600
 NO_STORE: Final = ("Cache-Control", "no-store")
@@ -29,6 +32,7 @@ REMOTE_SIGNING: Final = {
 }
 _WRITING: Final = ("s3:PutObject", "s3:DeleteObject", "s3:AbortMultipartUpload", "s3:ListMultipartUploadParts")
 _ACTIONS: Final = {"GET": "s3:GetObject", "HEAD": "s3:GetObject", "DELETE": "s3:DeleteObject"}
+_AMZ_HEADER: Final = re.compile(r"x-amz-[^\s:;]*")
 _LITERAL: Final = str.maketrans({character: f"${{{character}}}" for character in "*?$"})
 
 
@@ -38,6 +42,12 @@ class Unsigned(msgspec.Struct, frozen=True):
     method: Literal["GET", "HEAD", "PUT", "POST", "DELETE"]
     uri: str
     headers: dict[str, list[str]] = {}
+
+    @property
+    def amz_headers(self) -> dict[str, str]:
+        """The headers that are signed, as a signature sees them."""
+        given = {name.lower(): " ".join(",".join(values).split()) for name, values in self.headers.items()}
+        return {name: value for name, value in given.items() if _AMZ_HEADER.fullmatch(name)}
 
     @property
     def location(self) -> str:
@@ -66,6 +76,12 @@ async def signed(table: Resource, files: Files, asked: Unsigned) -> Json:
     is_batch = asked.method == "POST" and asked.location == f"{table.warehouse.location}/"
     action = "s3:DeleteObject" if is_batch else _ACTIONS.get(asked.method, "s3:PutObject")
     files.require(action, f"{files.directory}/" if is_batch else asked.location)
+    if asked.method == "POST" and not is_batch:  # it may be a Select
+        files.require("s3:GetObject", asked.location)
+    if copied := asked.amz_headers.get("x-amz-copy-source"):
+        source = copy_source(copied.encode().decode("latin-1"))
+        if is_within(location := f"{SCHEME}{source.bucket}/{source.key}", files.directory):  # S3 refuses any other
+            files.require("s3:GetObject", location)
     if files.identity.anonymous or action not in _allowed(table, files):
         raise Forbidden(f"{action} in {table.label} is not signed for this caller")
     catalog, session = table.warehouse.catalog, await _session(table, files)
@@ -76,10 +92,7 @@ async def signed(table: Resource, files: Files, asked: Unsigned) -> Json:
 
 
 def _signature(asked: Unsigned, session: Temporary, timestamp: str, scope: Scope) -> dict[str, str]:
-    url = urlsplit(asked.uri)
-    given = {
-        name.lower(): ",".join(values) for name, values in asked.headers.items() if name.lower().startswith("x-amz-")
-    }
+    url, given = urlsplit(asked.uri), asked.amz_headers
     added = {"x-amz-date": timestamp, "x-amz-security-token": session.token}
     if "x-amz-content-sha256" not in given:
         added["x-amz-content-sha256"] = UNSIGNED

@@ -188,6 +188,8 @@ async def create_data_filter(call: Call) -> Answer:
 
     table, asked = (await call.resource()).require("PutDataFilter"), call.body(_Filter)
     policies.parse(policies.of_role("TableReader", asked.principals), "the filter")
+    if group := next((name for name in asked.principals if ":group/" in name), None):
+        raise CatalogError(f"{group[:200]} is a group, which is not a principal; name its users, or their account")
     schema = tables.parsed(tables.with_snapshots(tables.decode((await current(table)).content), set())).schema()
     names = tuple(field.name for field in schema.fields)
     allowed = names if asked.allowed_columns is None else asked.allowed_columns

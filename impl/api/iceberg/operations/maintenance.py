@@ -1,6 +1,7 @@
 """Compacts small files, expires snapshots and removes orphans: on request, or on a schedule."""
 
 import re
+from contextlib import suppress
 from typing import Annotated, Final
 from urllib.parse import unquote
 
@@ -12,7 +13,7 @@ from impl.api.iceberg.catalog.entries import Entry, Plan, Schedule, is_within
 from impl.api.iceberg.catalog.files import SCHEME, Files
 from impl.api.iceberg.catalog.resources import Resource
 from impl.api.iceberg.catalog.store import Transaction
-from impl.api.iceberg.errors import CatalogError, CommitFailed
+from impl.api.iceberg.errors import CatalogError, CommitFailed, NoSuchFile
 from impl.api.iceberg.formats import scans, tables
 from impl.api.iceberg.formats.file_io import BucketIO
 from impl.api.iceberg.formats.tables import Change, Json
@@ -74,7 +75,15 @@ async def maintain(table: Resource, plan: Plan) -> dict[str, int]:
     return {step.replace("_", "-"): count for step, count in done.items()}
 
 
-async def directories_of(resource: Resource, action: str) -> tuple[Files, ...]:
+async def to_purge(resource: Resource, action: str) -> list[tuple[Files, str]]:
+    """Its files. Call this before the drop, after which another table may take the location. Raises CatalogError."""
+    directories, metadata = await _directories_of(resource, action), resource.entry.metadata_location
+    with suppress(NoSuchFile):
+        _check_collectable(resource, tables.decode(await directories[0].at(metadata).read(metadata)))
+    return [(files, location) for files in directories for location in await _times(files)]
+
+
+async def _directories_of(resource: Resource, action: str) -> tuple[Files, ...]:
     """Its directory and that of its filtered copies, to delete from. Raises CatalogError if they are not its alone."""
     warehouse, files = resource.warehouse, await resource.files(action)
     for s3_action in ("s3:GetObject", "s3:DeleteObject"):
@@ -108,9 +117,13 @@ async def _metadata(table: Resource, transaction: Transaction[Entry]) -> Json:
     metadata = tables.decode((await current(now)).content)
     if not table.entry.location == now.entry.location == str(metadata.get("location")).rstrip("/"):
         raise CommitFailed(f"{table.label} was moved or replaced meanwhile; try again")
+    _check_collectable(table, metadata)
+    return metadata
+
+
+def _check_collectable(table: Resource, metadata: Json) -> None:
     if str(metadata.get("properties", {}).get("gc.enabled")).lower() == "false":
         raise CatalogError(f"{table.label} has gc.enabled=false: other tables may use its files")
-    return metadata
 
 
 async def _compact(table: Resource, below_bytes: int) -> int:
@@ -147,7 +160,7 @@ async def _expire(table: Resource, after_s: int, keep: int) -> int:
 
 async def _remove_orphans(table: Resource, after_s: int) -> int:
     """Spec: List, then Fence. That protects what the server writes for a commit; only age protects a client's files."""
-    catalog, (files, *copies) = table.warehouse.catalog, await directories_of(table, ACTION)
+    catalog, (files, *copies) = table.warehouse.catalog, await _directories_of(table, ACTION)
     before_ms = catalog.clock.now_ms() - after_s * 1000
     old = [location for location, at_ms in (await _times(files)).items() if at_ms <= before_ms]
 
@@ -179,7 +192,7 @@ async def _times(files: Files) -> dict[str, int]:
     async for location, head in files.listed():
         times[location] = head.updated_at_ms
         if len(times) > LISTED_MAX:
-            raise CatalogError(f"{files.directory} has more than {LISTED_MAX} files; use an engine to remove orphans")
+            raise CatalogError(f"{files.directory} has more than {LISTED_MAX} files; use an engine to delete from it")
     return times
 
 

@@ -12,7 +12,7 @@ from impl.api.iceberg.catalog.entries import Entry, Kind, dotted
 from impl.api.iceberg.catalog.files import Files
 from impl.api.iceberg.catalog.resources import Resource
 from impl.api.iceberg.catalog.store import Transaction
-from impl.api.iceberg.errors import AlreadyExists
+from impl.api.iceberg.errors import AlreadyExists, CatalogError
 from impl.api.iceberg.formats import tables, views
 from impl.api.iceberg.formats.tables import Json
 from impl.api.iceberg.operations.call import NAMESPACE, NO_CONTENT, TABLE, VIEW, Call, Identifier, operation
@@ -27,7 +27,7 @@ from impl.api.iceberg.operations.commits import (
     relocated,
 )
 from impl.api.iceberg.operations.loading import loaded
-from impl.api.iceberg.operations.maintenance import directories_of
+from impl.api.iceberg.operations.maintenance import to_purge
 
 
 class _New(msgspec.Struct, frozen=True, rename="kebab"):
@@ -106,6 +106,7 @@ async def register(call: Call) -> Answer:
     await asyncio.to_thread(tables.parsed if kind == "table" else views.parsed, metadata)
     named.check_choice(location := metadata["location"].rstrip("/"), call.namespace)
     named.check_prefixes(location)
+    _check_home(version.location, location)
     entry = Entry(kind, version.location, location, call.warehouse.is_owner)
 
     async def add(transaction: Transaction[Entry]) -> Version:
@@ -153,18 +154,23 @@ async def drop(call: Call) -> Answer:
     named, purges = await call.resource(), call.query.get("purgeRequested", "").lower() == "true"
     action = f"Drop{named.kind.title()}"
 
-    async def remove(transaction: Transaction[Entry]) -> tuple[Files, ...]:
+    async def remove(transaction: Transaction[Entry]) -> list[tuple[Files, str]]:
         resource = await named.within(transaction)
         _ = resource.require(action).entry
         await count(resource, -1, transaction)
         transaction.put(resource.path, None)
-        return await directories_of(resource, action) if purges else ()
+        return await to_purge(resource, action) if purges else []
 
-    for files in await call.change(named.require(action).parent_path, remove) or ():
-        async for location, _ in files.listed():
-            await files.delete(location)
+    for files, location in await call.change(named.require(action).parent_path, remove) or ():
+        await files.delete(location)
     call.catalog.metrics.observe(named.label, {})
     return NO_CONTENT
+
+
+def _check_home(file: str, location: str) -> None:
+    """Whoever wrote a metadata file chose its `location`, which the server would then lend, share and purge."""
+    if file.rpartition("/")[0] != f"{location}/metadata":
+        raise CatalogError(f"{file} claims the location {location}; if that is right, copy it to {location}/metadata/")
 
 
 def _kind(call: Call) -> Kind:

@@ -1,0 +1,157 @@
+"""Writers control a table's files. That must not lead the server to other data, or cost it data or its memory."""
+
+import asyncio
+import io
+import json
+from typing import Any
+from unittest.mock import patch
+
+import fastavro
+import pyarrow
+import pytest
+from pyarrow import parquet
+from pyiceberg.io.pyarrow import schema_to_pyarrow
+from pyiceberg.manifest import DataFile, DataFileContent, FileFormat
+from pyiceberg.typedef import Record
+
+from impl.access.tests.policies import S3, allow, deny
+from impl.api.iam.tests.rig import OWNER, PROPERTIES, arn
+from impl.api.iceberg.formats import rewriting
+from impl.api.iceberg.formats.file_io import BucketIO
+from impl.api.iceberg.formats.scans import Table
+from integration.iceberg_rig import TABLES, Lake, T, new, setting, story
+from tracegen.systems.amberio.drills.appends import REBASING
+
+pytestmark = pytest.mark.deep
+
+FORMATS = "impl.api.iceberg.formats"
+PURGE = "?purgeRequested=true"
+
+
+async def fill(lake: Lake, files: int = 1) -> str:
+    """Append files of 1,000 equal rows to T, whose manifest claims a byte for each. Returns the manifest list."""
+    metadata, warehouse = await lake.metadata(), await lake.catalog.open("lake", OWNER, PROPERTIES)
+    table, content = Table(metadata, BucketIO(warehouse.own_files(metadata["location"]))), io.BytesIO()
+    parquet.write_table(pyarrow.table({"n": [7] * 1000}, schema_to_pyarrow(table.model.schema())), content)
+    fields: Any = {"content": DataFileContent.DATA, "file_format": FileFormat.PARQUET, "partition": Record()}
+    fields |= {"record_count": 1000, "file_size_in_bytes": 1}
+    added = [DataFile.from_args(file_path=f"{metadata['location']}/{n}.parquet", **fields) for n in range(files)]
+    for file in added:
+        await lake.put(file.file_path[5:], content.getvalue())
+    change = await asyncio.to_thread(rewriting._Snapshot(table).commit, "append", added, set(), lake.clock.now_ms())
+    await lake.ok(f"POST {T}", {"updates": change.updates})
+    return str(change.updates[0]["snapshot"]["manifest-list"])
+
+
+def padded(content: bytes, kind: object, value: object, codec: str = "null") -> bytes:
+    """An Avro file with one more field."""
+    reader: Any = fastavro.reader(io.BytesIO(content))
+    schema, output = json.loads(reader.metadata["avro.schema"]), io.BytesIO()
+    schema["fields"].append({"name": "pad", "field-id": 9000, "type": kind})
+    fastavro.writer(output, schema, [each | {"pad": value} for each in reader], codec)
+    return output.getvalue()
+
+
+@story
+async def test_the_owner_is_not_tricked_into_registering_a_location_that_a_writer_chose(lake: Lake) -> None:
+    """The storage key would be lent for it, and a purge would empty it."""
+    loaded = await lake.ok(f"GET {T}")
+    body = {"name": "t", "metadata-location": loaded["metadata-location"], "overwrite": True}
+    for location, status in (("s3://lake/secret", 400), ("s3://lake/db", 400), (loaded["metadata"]["location"], 200)):
+        altered = loaded["metadata"] | {"location": location}
+        await lake.put(loaded["metadata-location"][5:], json.dumps(altered).encode())
+        assert await lake.status("POST namespaces/db/register", body) == status
+
+
+@story
+async def test_a_file_that_is_denied_to_the_caller_is_not_signed_for_a_copy_or_a_query(lake: Lake) -> None:
+    ann = await lake.user("ann", allow("iceberg:*"), deny("s3:GetObject", f"{S3}lake/*/secret"))
+    await lake.ok("PUT catalog/storage-key")
+    own = (await lake.metadata())["location"][4:]
+    for name, status in (("open", 200), ("secret", 403), ("%73ecret?versionId=1", 403), ("secret ", 403)):
+        asked = {"method": "PUT", "uri": f"http://h{own}/copy", "headers": {"X-Amz-Copy-Source": [f"{own}/{name}"]}}
+        assert await lake.status(f"POST {T}/sign", asked, ann) == status, name
+    for name, status in (("open", 200), ("secret", 403)):
+        query = {"method": "POST", "uri": f"http://h{own}/{name}?select&select-type=2"}
+        assert await lake.status(f"POST {T}/sign", query, ann) == status, name
+
+
+@story
+async def test_a_filter_for_a_group_is_refused_as_it_would_hide_nothing(lake: Lake) -> None:
+    for name, status in (("user/group/ann", 200), ("group/analysts", 400)):
+        assert await lake.status(f"POST {T}/data-filters", {"principals": [arn(name)], "row-filter": "n = 1"}) == status
+
+
+@story
+async def test_a_table_whose_files_others_may_use_is_not_purged(lake: Lake) -> None:
+    await lake.ok(f"POST {T}", setting(**{"gc.enabled": "false"}))
+    assert [await lake.status(line) for line in (f"DELETE {T}{PURGE}", f"GET {T}", f"DELETE {T}")] == [400, 200, 204]
+
+
+@story
+async def test_a_slow_purge_spares_the_next_table_at_the_same_location(lake: Lake) -> None:
+    other, commit, table = Lake(lake), lake.catalog.store._commit, new("x", location="s3://lake/x")
+    await lake.ok(f"POST {TABLES}", table)
+
+    async def slowly(transaction: Any) -> bool:
+        return await commit(transaction) and bool(await other.ok(f"POST {TABLES}", table))
+
+    with patch.object(lake.catalog.store, "_commit", slowly):
+        await lake.ok(f"DELETE {TABLES}/x{PURGE}")
+    await lake.ok(f"GET {TABLES}/x")
+
+
+@story
+async def test_live_files_are_no_orphans_if_a_manifest_list_has_an_empty_block_or_is_cut_short(lake: Lake) -> None:
+    whole = padded(lake.content(location := await fill(lake)), "long", 0)
+    sync = whole[-16:]
+    for content, status in ((whole.replace(sync, sync + bytes(2) + sync, 1), 200), (whole[:-20], 400)):
+        await lake.put(location[5:], content)
+        assert await lake.status(f"POST {T}/maintenance", {"orphans-after-s": 0}) == status
+        assert not any(head.deleted for path, head in lake.node.heads.items() if path.startswith("lake/"))
+
+
+@story
+async def test_a_small_avro_file_is_not_decoded_into_much(lake: Lake) -> None:
+    honest = lake.content(location := await fill(lake))
+    for codec in ("deflate", "bzip2"):
+        for size_bytes, status in ((10, 200), (2**20, 400)):
+            await lake.put(location[5:], padded(honest, "bytes", bytes(size_bytes), codec))
+            with patch(f"{FORMATS}.decoding.AVRO_BYTES_MAX", 2**20):
+                assert await lake.status(f"POST {T}/plan") == status
+
+
+@story
+async def test_an_append_is_not_rebased_if_any_number_of_values_fit_in_no_bytes(lake: Lake) -> None:
+    await lake.ok(f"POST {T}", setting(**REBASING))
+    first, late = await lake.append(1), await lake.append(2)
+    await lake.ok(f"POST {T}", first)
+    honest = lake.content(location := f"{(await lake.metadata())['location']}/metadata/2-m0.avro")
+    for items, value, status in (
+        ("null", None, 409),
+        ({"type": "fixed", "name": "f", "size": 0}, b"", 409),
+        ({"type": "record", "name": "r", "fields": []}, dict[str, int](), 409),
+        ("long", 1, 200),
+    ):
+        await lake.put(location[5:], padded(honest, {"type": "array", "items": items}, [value] * 1000))
+        assert await lake.status(f"POST {T}", late) == status
+
+
+@story
+async def test_a_negative_length_does_not_turn_the_decoder_back(lake: Lake) -> None:
+    """In an array, it would go round for ever."""
+    content = padded(lake.content(location := await fill(lake)), {"type": "long", "doc": "x"}, -1)
+    await lake.put(location[5:], content.replace(b'"long", "doc": "x"', b'"bytes", "doc": ""'))
+    assert await lake.status(f"POST {T}/plan") == 400
+
+
+@story
+async def test_rows_are_merged_by_their_decoded_size_whatever_the_manifest_claims(lake: Lake) -> None:
+    await fill(lake, files=5)
+    plan = {"compact-below-bytes": 10**6}
+    with patch(f"{FORMATS}.decoding.PARQUET_BYTES_MAX", 4000):
+        assert await lake.status(f"POST {T}/maintenance", plan) == 400
+    with patch(f"{FORMATS}.rewriting.ROWS_BYTES_MAX", 12_000):
+        await lake.ok(f"POST {T}/maintenance", plan)
+    tasks = (await lake.ok(f"POST {T}/plan"))["file-scan-tasks"]
+    assert [each["data-file"]["record-count"] for each in tasks] == [2000, 2000, 1000]
