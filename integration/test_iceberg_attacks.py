@@ -74,6 +74,8 @@ async def test_a_file_that_is_denied_to_the_caller_is_not_signed_for_a_copy_or_a
     for name, status in (("open", 200), ("secret", 403)):
         query = {"method": "POST", "uri": f"http://h{own}/{name}?select&select-type=2"}
         assert await lake.status(f"POST {T}/sign", query, ann) == status, name
+    moved = {"method": "PUT", "uri": f"http://h{own}/copy?%58-amz-copy-source={own}/secret"}
+    assert await lake.status(f"POST {T}/sign", moved, ann) == 403, "S3 takes headers from the query, too"
 
 
 @story

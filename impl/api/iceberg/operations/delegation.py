@@ -32,6 +32,7 @@ REMOTE_SIGNING: Final = {
 }
 _WRITING: Final = ("s3:PutObject", "s3:DeleteObject", "s3:AbortMultipartUpload", "s3:ListMultipartUploadParts")
 _ACTIONS: Final = {"GET": "s3:GetObject", "HEAD": "s3:GetObject", "DELETE": "s3:DeleteObject"}
+_SOURCE: Final = "x-amz-copy-source"
 _AMZ_HEADER: Final = re.compile(r"x-amz-[^\s:;]*")
 _LITERAL: Final = str.maketrans({character: f"${{{character}}}" for character in "*?$"})
 
@@ -76,12 +77,8 @@ async def signed(table: Resource, files: Files, asked: Unsigned) -> Json:
     is_batch = asked.method == "POST" and asked.location == f"{table.warehouse.location}/"
     action = "s3:DeleteObject" if is_batch else _ACTIONS.get(asked.method, "s3:PutObject")
     files.require(action, f"{files.directory}/" if is_batch else asked.location)
-    if asked.method == "POST" and not is_batch:  # it may be a Select
-        files.require("s3:GetObject", asked.location)
-    if copied := asked.amz_headers.get("x-amz-copy-source"):
-        source = copy_source(copied.encode().decode("latin-1"))
-        if is_within(location := f"{SCHEME}{source.bucket}/{source.key}", files.directory):  # S3 refuses any other
-            files.require("s3:GetObject", location)
+    if not is_batch:
+        _check_reads(files, asked)
     if files.identity.anonymous or action not in _allowed(table, files):
         raise Forbidden(f"{action} in {table.label} is not signed for this caller")
     catalog, session = table.warehouse.catalog, await _session(table, files)
@@ -89,6 +86,18 @@ async def signed(table: Resource, files: Files, asked: Unsigned) -> Json:
     with refusing("Cannot sign the request"):
         added = _signature(asked, session, timestamp, Scope.of(timestamp[:8], catalog.region))
     return {"uri": asked.uri, "headers": {name: [value] for name, value in added.items()}}
+
+
+def _check_reads(files: Files, asked: Unsigned) -> None:
+    """A Select and a copy also read a file, and a session of the storage key knows nothing of the caller's denials."""
+    if asked.method == "POST":
+        files.require("s3:GetObject", asked.location)
+    if _SOURCE in map(str.lower, parse_qs(urlsplit(asked.uri).query)):
+        raise Forbidden(f"{_SOURCE} is not signed in a query; send it as a header")
+    if copied := asked.amz_headers.get(_SOURCE):
+        source = copy_source(copied.encode().decode("latin-1"))
+        if is_within(location := f"{SCHEME}{source.bucket}/{source.key}", files.directory):  # S3 refuses any other
+            files.require("s3:GetObject", location)
 
 
 def _signature(asked: Unsigned, session: Temporary, timestamp: str, scope: Scope) -> dict[str, str]:
