@@ -298,15 +298,16 @@ class StorageMachine(RuleBasedStateMachine):
     def part(self, key: Part) -> bytes | type[AmberioError]:
         """Its bytes, or the kind of error that a read raises."""
 
-        self.kept_parts.used(key)
-
         async def get() -> bytes | type[AmberioError]:
             try:
                 return await self.parts.get(*key)
             except AmberioError as error:
                 return type(error)
 
-        return self.runner.run(get())
+        found = self.runner.run(get())
+        if isinstance(found, bytes):
+            self.kept_parts.used(key)
+        return found
 
     def learn_part(self, key: Part | None) -> None:
         """A part that nobody was told of is there whole, or as it was before."""
