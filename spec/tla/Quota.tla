@@ -87,7 +87,8 @@ OursStayWithin == Cardinality(stored \cap Ours) <= Limit
 
 (* A write is admitted only if it fits beside all that the node can know. *)
 AdmitsOnlyWhatFits ==
-    [][\A w \in Ours : phase[w] = "new" /\ phase'[w] = "reserved" => Cardinality(stored \ unseen) < Limit]_vars
+    [][\A w \in Ours : phase[w] = "new" /\ phase'[w] = "reserved"
+           => Cardinality(stored \ unseen) < Limit]_vars
 
 THEOREM OnlyOtherNodesOvershootAQuota == Spec => []OursStayWithin /\ AdmitsOnlyWhatFits
 =============================================================================

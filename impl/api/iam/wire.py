@@ -122,7 +122,8 @@ def date(at_s: int) -> str:
 
 def as_xml(service: str, root: str, result: Result) -> bytes:
     """A whole answer."""
-    return f'<{root} xmlns="{_NAMESPACES[service]}">{_content(root, result)}</{root}>'.encode()
+    element = f'<{root} xmlns="{_NAMESPACES[service]}">{_content(root, result)}</{root}>'
+    return f'<?xml version="1.0" encoding="UTF-8"?>\n{element}'.encode()
 
 
 def as_json(result: Result) -> bytes:
