@@ -29,7 +29,7 @@ def write_generated_modules(folder: Path) -> None:
     (folder / "traces/n1.1.ndjson").write_text(
         json.dumps({**start, "schema": 1, "cluster_id": "c", "nodes": ["n1"]}) + "\n"
     )
-    manifest = manifests.read(SPECS / "register.toml")
+    manifest = manifests.read(SPECS / "moves/manifest.toml")  # it has the events of register.toml, too
     (folder / "TraceData.tla").write_text("".join(data_module(Packer(manifest, load(folder, manifest)), [])))
     (folder / "TraceEnds.tla").write_text(TRACE_ENDS)
 
