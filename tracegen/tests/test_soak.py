@@ -5,6 +5,7 @@ import itertools
 import signal
 import subprocess
 import sys
+import time
 import tomllib
 from dataclasses import replace
 from functools import partial
@@ -88,7 +89,9 @@ def test_a_soak_test_ends_in_time_and_leaves_nothing_of_what_is_accepted(tmp_pat
 def test_an_interrupted_soak_test_stops_its_nodes_and_leaves_nothing(backend: str, tmp_path: Path) -> None:
     command = [sys.executable, "-m", "tracegen", "soak", "--backend", backend, "--runs", str(tmp_path)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as soak:
-        assert soak.stderr is not None and "load" in soak.stderr.readline()
+        while not any(b"Acknowledge" in file.read_bytes() for file in tmp_path.glob("*/traces/*.ndjson")):
+            assert soak.poll() is None
+            time.sleep(0.02)
         soak.send_signal(signal.SIGINT)
         output, errors = soak.communicate(timeout=120)
     assert soak.returncode == 2, errors
