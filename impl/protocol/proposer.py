@@ -110,9 +110,10 @@ def still_holds(lease: Lease, own: Register) -> bool:
 
     It may not have promised this one yet, if its disk was slower than a quorum. Safety does not need this check, as the
     acceptors refuse a lease that has ended. But a refused proposal may have been accepted by a replica that did not
-    answer, which would leave the outcome unknown although nothing is broken.
+    answer, which would leave the outcome unknown although nothing is broken. A node without a replica has no
+    acceptor to ask, so none of its leases hold.
     """
-    return own.promised <= lease.ballot
+    return NO_BALLOT < own.promised <= lease.ballot
 
 
 def highest_accepted(states: Mapping[str, State]) -> State:

@@ -353,7 +353,7 @@ class Coordinator:
                 outcome=proposal.result.outcome,
             )
         )
-        if self._node_id in operation.group.nodes:  # elsewhere nothing would show that a lease has ended
+        if self._node_id in operation.group.nodes:  # elsewhere no lease would ever hold
             self._leases.keep(operation.path, lease_after(proposal, tally, operation.group))
         if head is None or head.deleted:
             self.on_deleted(operation.path, proposal.ballot)
