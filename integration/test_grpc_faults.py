@@ -74,7 +74,8 @@ def test_a_full_disk_refuses_writes_and_serves_reads(tmp_path: Path, small_disk:
         client.call("PutObject", "bucket/a", data=b"kept")
         filler = fill(small_disk)
         with status("RESOURCE_EXHAUSTED", "InsufficientStorage"):
-            client.call("PutObject", "bucket/a", data=bytes(200_000))
+            for _ in range(20):  # the node may free some space by cutting its log
+                client.call("PutObject", "bucket/b", data=os.urandom(200_000))
         assert client.call("GetObject", "bucket/a").data == b"kept"
         wait_until(lambda: readiness(nodes) == (200, "degraded", ["disks"]))
         assert_moved(nodes.scrape(), metrics.DISK_FULL)
