@@ -21,7 +21,7 @@ Grant(r, holder) ==
 
 (* Each holder has given up its lease, or it has run out. *)
 Recall(r, released, othersExpired) ==
-    /\ Holders(r) \subseteq released \/ othersExpired
+    /\ Holders(r) \ released # {} => othersExpired
     /\ granted' = { grant \in granted : grant[1] # r }
 
 (* The guard of every step in which a replica takes a head: Accept, Claim, Adopt and Rejoin. *)

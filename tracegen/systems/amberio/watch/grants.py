@@ -28,4 +28,4 @@ class Grants:
     def _recall(self, event: events.Recall) -> str:
         holders = self._holders.pop(event.node, set())
         is_over = holders.issubset(event.released) or event.waited_ms >= GRANT_MS
-        return "" if is_over else r"Holders(r) \subseteq released \/ othersExpired"
+        return "" if is_over else r"Holders(r) \ released # {} => othersExpired"
