@@ -193,7 +193,7 @@ def test_a_user_whose_policy_names_one_bucket_sees_only_that(console: Console) -
     console.inspect("simulator")
     console.page.evaluate("sessionStorage.clear()")
     console.sign_in("cluster", key, secret)
-    assert console.page.locator("nav a:visible, td a").all_inner_texts() == ["Buckets", "photos"]
+    assert console.page.locator("nav a:visible, td a").all_inner_texts() == ["Buckets", "Tables", "Shares", "photos"]
     console.press("Delete photos", "Delete")
     console.sees("Access Denied")
     assert "Access Denied" in console.errors.pop()
