@@ -22,7 +22,7 @@ from impl.storage.rows import lost_row
 REGISTERS: Final = "registers"
 IMPORTED: Final = "imported"
 """A table that only saves work: unreadable rows are left out."""
-BY_ROWS: Final = "SELECT CAST(path AS BLOB) FROM registers"
+BY_ROWS: Final = "SELECT CAST(path AS BLOB) FROM registers NOT INDEXED"
 BY_INDEXES: Final = (
     "SELECT CAST(path AS BLOB) FROM registers INDEXED BY objects WHERE deletion = 0 UNION ALL "
     "SELECT CAST(path AS BLOB) FROM registers INDEXED BY fresh_deletions WHERE deletion IN (1, 2) UNION ALL "
