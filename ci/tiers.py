@@ -33,7 +33,7 @@ class Tier(NamedTuple):
 QUICK: Final = Tier("quick", 8, 64, "every package, with real disks, sockets, clusters and TLC")
 TIERS: Final = (
     QUICK,
-    Tier("containers", 6, 1, "clusters in Docker containers, and each fault there"),
+    Tier("containers", 8, 1, "clusters in Docker containers, and each fault there"),
     Tier("clients", 6, 64, "S3 clients and engines that live on S3, on one node and on three with one killed"),
     Tier("deep", 24, 64, "what takes more than a few seconds, and a second look at what quicker tests cover"),
     Tier("simulations", 20, 64, "hundreds of simulated clusters, honest and broken"),
