@@ -131,7 +131,7 @@ SHOWN_BY: Final = {
     "write-through-not-queued": "write-through-interrupted",
     "write-through-outcomes": "retries-in-an-outage",
 }
-SEEDS: Final = range(1, 9)
+SEEDS: Final = range(1, 17)
 """A kill between two steps depends on chance."""
 
 
