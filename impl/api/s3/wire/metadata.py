@@ -183,7 +183,7 @@ def as_listed(attributes: Attributes) -> tuple[str, Algorithm | None, ChecksumTy
 
 def storage_class(attributes: Attributes) -> str:
     """The storage class as shown in listings."""
-    return dict(attributes).get(_STORAGE_CLASS, "STANDARD")
+    return as_listed(attributes)[0]
 
 
 def header_text(text: str) -> str:
