@@ -10,7 +10,7 @@ import apsw
 import pytest
 
 from impl.errors import AmberioError, DiskFull
-from impl.storage import database, migrate
+from impl.storage.sqlite import database, migrate
 from impl.storage.tests.old import make_old, old_registers, old_rows
 from integration.cluster import Nodes, running
 from tracegen.backend.sim.vfs import SimDisk
@@ -86,7 +86,7 @@ def test_a_simulated_disk_is_migrated_through_kills_and_power_cuts(tmp_path: Pat
         connection = database.open_database(file, vfs=disk.vfs)
         assert connection.pragma("user_version") == migrate.FORMAT
         for path, register in old_registers().items():
-            assert database.read(connection, path) == register
+            assert database.read_all(connection, [path]) == {path: register}
         connection.close()
     finally:
         disk.close()

@@ -17,9 +17,9 @@ from ci.bench.cluster import Target
 from ci.bench.load import Load, send_once
 from ci.bench.server import keys, measure
 from impl.model import Applied, Ballot, Head, Register, slot_of
-from impl.storage import database
 from impl.storage.layout import Layout
-from impl.storage.rows import row_of
+from impl.storage.sqlite import database
+from impl.storage.sqlite.rows import row_of
 
 BODY_BYTES = 100
 AT_ONCE = 20_000

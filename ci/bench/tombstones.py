@@ -21,9 +21,9 @@ from botocore.config import Config
 
 from ci.bench import cluster
 from impl.model import Applied, Ballot, Head, Register, slot_of
-from impl.storage import database
 from impl.storage.layout import Layout
-from impl.storage.rows import Row, row_of
+from impl.storage.sqlite import database
+from impl.storage.sqlite.rows import PUT, Row, row_of
 
 DELETED: Final = 120_000
 LIVE: Final = 7
@@ -135,7 +135,7 @@ def _key(number: int) -> str:
 def _fill(file: Path) -> None:
     connection = database.open_database(file, is_fsynced=False)
     for rows in _rows():
-        write: Callable[[], None] = lambda rows=rows: database.write(connection, rows, [], 0)  # noqa: E731
+        write: Callable[[], None] = lambda rows=rows: connection.executemany(PUT, rows)  # noqa: E731
         database.commit(connection, write)
         database.copy_back(connection)
     connection.close()

@@ -1,6 +1,6 @@
 """How much waits to be shipped to the archive: running totals, updated with every commit.
 
-The registers themselves are the queue (`database.unshipped`). Back-pressure and metrics read these totals, and `grew`
+The registers themselves are the queue (`View.unshipped`). Back-pressure and metrics read these totals, and `grew`
 wakes the shipper.
 """
 

@@ -12,7 +12,7 @@ from typing import Final
 import structlog
 
 from impl.errors import AmberioError, DiskFull
-from impl.storage import database
+from impl.storage.engine import as_error
 from impl.storage.steps import Job
 from impl.storage.workers import Writer
 
@@ -50,6 +50,8 @@ class GroupCommits:
         self._is_scheduled = False
         self._is_committing = False
         self._is_disk_full = False
+        self._is_stopped = False
+        self._planned: asyncio.TimerHandle | None = None
         self._idle = asyncio.Event()
         self._idle.set()
         self._loop: asyncio.AbstractEventLoop
@@ -86,6 +88,28 @@ class GroupCommits:
         """Wait until the queue is empty."""
         await self._idle.wait()
 
+    def plan_checkpoint(self) -> None:
+        """After a commit: make a checkpoint when the engine asks for one."""
+        in_s = None if self._is_stopped else self._writer.checkpoint_in_s
+        if in_s == 0:
+            self._checkpoint()
+        elif in_s is not None and self._planned is None:
+            self._planned = self._loop.call_later(in_s, self._checkpoint)
+
+    def stop(self) -> None:
+        """Begin no more checkpoints."""
+        self._is_stopped = True
+        self._cancel_checkpoint()
+
+    def _cancel_checkpoint(self) -> None:
+        if self._planned is not None:
+            self._planned.cancel()
+            self._planned = None
+
+    def _checkpoint(self) -> None:
+        self._cancel_checkpoint()
+        self._writer.checkpoint(self._loop).add_done_callback(self._after_copy)
+
     def _commit_next(self) -> None:
         """Commit all steps decided since the last commit began, as one group."""
         self._is_scheduled = False
@@ -104,11 +128,10 @@ class GroupCommits:
         if cause is None:
             self._is_disk_full = self._is_disk_full and all(job.may_use_reserve for job in group)
             self._publish(group, committed.result())
-            if self._writer.is_log_long:
-                self._writer.copy_back(self._loop).add_done_callback(self._after_copy)
+            self.plan_checkpoint()
         else:
             lost, self._outgoing = [*group, *self._outgoing], []
-            error = database.as_error(cause)
+            error = as_error(cause)
             self._is_disk_full = isinstance(error, DiskFull)
             # retry the steps that the disk would have taken without the others
             is_mixed = self._is_disk_full and not all(job.may_use_reserve for job in group)
@@ -123,6 +146,6 @@ class GroupCommits:
         cause = copied.exception()
         if cause is None:
             return
-        error = database.as_error(cause)
+        error = as_error(cause)
         log.warning("the log could not be copied back", error=str(error))
         self._warn(error)

@@ -65,7 +65,7 @@ def digest_of(accepted: Iterable[tuple[str, Ballot]]) -> int:
 
 
 def counted(accepted: Iterable[tuple[int, str]], is_over: Callable[[], bool] = lambda: False) -> dict[int, int]:
-    """Compute digests from the rows of `database.accepted`. Stops early if `is_over`."""
+    """Compute digests from the rows of `engine.View.accepted`. Stops early if `is_over`."""
     digests: dict[int, int] = {}
     for number, (slot, text) in enumerate(accepted):
         digests[slot] = digests.get(slot, 0) ^ _hash(text.encode())

@@ -32,15 +32,15 @@ from impl.errors import AmberioError
 from impl.model import AcceptedPage, Ballot, Head, Register, Rows, SetAside, Unshipped, slot_of
 from impl.protocol import events
 from impl.protocol.placement import deal
-from impl.storage.database import Checked, WithParts
 from impl.storage.face import Rising, Store
+from impl.storage.listing import SCAN_BYTES_MAX, merged
 from impl.storage.lives import next_incarnation
 from impl.storage.membership import Configured, Membership, judge, renewed
 from impl.storage.metrics import StoreMetrics
-from impl.storage.scans import SCAN_BYTES_MAX, merged
 from impl.storage.slotlets import Slotlet
 from impl.storage.steps import Answer, Committed, Decide, Done, Found, Recover
 from impl.storage.store import RegisterStore
+from impl.storage.walks import Checked, WithParts
 from impl.trace import Tracer
 
 log = structlog.get_logger(__name__)

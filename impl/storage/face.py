@@ -26,9 +26,9 @@ from prometheus_client.registry import Collector
 from impl.model import AcceptedPage, Ballot, Head, Register, Rows, SetAside, Unshipped
 from impl.protocol import events
 from impl.storage.backlog import Backlog
-from impl.storage.database import Checked, WithParts
 from impl.storage.slotlets import Slotlet
 from impl.storage.steps import Answer, Committed, Decide, Done, Found, Recover
+from impl.storage.walks import Checked, WithParts
 from impl.trace import Tracer
 
 

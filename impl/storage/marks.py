@@ -1,4 +1,4 @@
-"""High-water marks, which distinguish a disk from an old copy of it. Blocking; for threads only.
+"""High-water marks, which distinguish a disk from an old copy of it.
 
 A disk's *high-water mark* is a number that rises with what is written there, at most once in a short while
 (impl/cluster/marks.py). The other nodes record the highest mark that they have seen of each disk. A disk that comes
@@ -13,34 +13,23 @@ earlier lives (lives.py). A disk is named by its node and its number there: `n2/
 from collections.abc import Mapping
 from typing import Final
 
-import apsw
-
-from impl.storage import database
+from impl.storage.engine import Batch, DiskState
 
 OWN: Final = "mark"
 OF_OTHERS: Final = "mark/"
 
 
-def own_mark(connection: apsw.Connection) -> int:
-    """The high-water mark of this disk."""
-    return database.get_number(connection, OWN)
-
-
-def known_marks(connection: apsw.Connection) -> dict[str, int]:
+def known_marks(state: DiskState) -> dict[str, int]:
     """The last known marks of other nodes' disks."""
-    rows = connection.execute("SELECT key, value FROM node WHERE key GLOB ?", (f"{OF_OTHERS}*",))
-    return {key.removeprefix(OF_OTHERS): value for key, value in rows}
+    return {key.removeprefix(OF_OTHERS): mark for key, mark in state.numbers.items() if key.startswith(OF_OTHERS)}
 
 
-def forget_marks(connection: apsw.Connection, own: int) -> None:
-    """Set this disk's mark, and forget those of other nodes; within the caller's transaction."""
-    connection.execute("DELETE FROM node WHERE key GLOB ?", (f"{OF_OTHERS}*",))
-    database.set_number(connection, OWN, own)
+def forget_marks(state: DiskState, own: int) -> dict[str, int | None]:
+    """The counters that set this disk's mark, and forget those of other nodes."""
+    return {OWN: own} | {f"{OF_OTHERS}{disk}": None for disk in known_marks(state)}
 
 
-def keep_marks(connection: apsw.Connection, own: int, known: Mapping[str, int]) -> None:
-    """Raise this disk's mark to `own`, and record those of other nodes; within the caller's transaction."""
-    if own > own_mark(connection):
-        database.set_number(connection, OWN, own)
-    for disk, mark in known.items():
-        database.set_number(connection, f"{OF_OTHERS}{disk}", mark)
+def keep_marks(state: DiskState, own: int, known: Mapping[str, int]) -> Batch:
+    """Raise this disk's mark to `own`, and record those of other nodes."""
+    others = {f"{OF_OTHERS}{disk}": mark for disk, mark in known.items()}
+    return Batch(numbers=others | ({OWN: own} if own > state.number(OWN) else {}))

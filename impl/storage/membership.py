@@ -11,19 +11,16 @@ named belongs to a first start that crashed. `Disk.life` counts how often a numb
 with a lower count was removed for good. A replacement disk gets its number in the transaction in which its node begins
 a new life with it (lives.py). Until then it is empty, however often the node tries to start.
 
-`judge` is the rule, and pure; the rest reads and writes the rows.
+`judge` is the rule, and pure; `opened.py` reads and writes what a disk records.
 """
 
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-import apsw
 import msgspec
 
 from impl.errors import ConfigError
-from impl.storage import database
-from impl.storage.lives import own_life
 
 FIRST: Final = 1
 
@@ -162,23 +159,3 @@ def renewed(membership: Membership) -> tuple[Disk, ...]:
         msgspec.structs.replace(disk, life=disk.life + 1) if disk.disk in membership.fresh else disk
         for disk in membership.listed
     )
-
-
-def read_claim(connection: apsw.Connection) -> Claim:
-    """Read the claim of the disk with this database; raises apsw.Error."""
-    rows = connection.execute("SELECT disk, node, weight, life FROM disks ORDER BY disk").fetchall()
-    return Claim(
-        database.get_number(connection, "disk"),
-        database.get_number(connection, "is_settled") == 1,
-        database.get_number(connection, "incarnation") > 0 or own_life(connection) > 0,
-        msgspec.convert(rows, tuple[Disk, ...]),
-    )
-
-
-def put_claim(connection: apsw.Connection, disk: int, listed: Sequence[Disk], *, is_settled: bool) -> None:
-    """Record which of these disks this is; within the caller's transaction."""
-    connection.execute("DELETE FROM disks")
-    rows = [(each.disk, each.node_id, each.weight, each.life) for each in listed]
-    connection.executemany("INSERT INTO disks VALUES (?, ?, ?, ?)", rows)
-    database.set_number(connection, "disk", disk)
-    database.set_number(connection, "is_settled", int(is_settled))

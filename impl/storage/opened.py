@@ -1,19 +1,23 @@
-"""The open database of one disk: its identity, the node's incarnation and life, and whether it is in service."""
+"""The open engine of one disk: its identity, the node's incarnation and life, and whether it is in service."""
 
 import asyncio
 import contextlib
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from pathlib import Path
+from typing import Final
 
-import apsw
+import msgspec
 import structlog
 
-from impl.errors import AmberioError, ConfigError, DiskFailed, InternalError
+from impl.errors import AmberioError, Damaged, DiskFailed, InternalError
 from impl.protocol.marks import first_mark
-from impl.storage import database, lives, marks, mending
+from impl.storage import lives, marks
+from impl.storage.engine import Batch, Engine, RottenPages, Waiting, unless_rotten
 from impl.storage.layout import replacement
-from impl.storage.membership import Claim, Disk, put_claim, read_claim
-from impl.storage.pages import is_damage, unless_rotten
+from impl.storage.membership import Claim, Disk
+from impl.storage.workers import ROUNDS
+
+INCARNATION: Final = "incarnation"
+ALL_EVENTS: Final = 2**63 - 1
 
 log = structlog.get_logger(__name__)
 
@@ -27,24 +31,24 @@ class OpenedDisk:
     is_only_copy = False
     """True if no other node has a replica of any slot. Then a rotten row is gone for good, and lists leave it out."""
 
-    def __init__(self, file: Path, vfs: str | None, slot_of: Callable[[str], int], *, may_migrate: bool) -> None:
-        self._file = file
+    def __init__(self, engine: Engine, slot_of: Callable[[str], int]) -> None:
+        self.engine = engine
         self._slot_of = slot_of
-        self._vfs = vfs
-        self._connection = database.open_database(file, vfs=vfs, may_migrate=may_migrate)
         try:
-            mending.check_other_tables(self._connection)
-            self.counted = database.get_number(self._connection, "incarnation")
-            self.rounds = database.get_number(self._connection, "rounds")
-            self.life = lives.own_life(self._connection)
-            self.lives: Mapping[str, int] = lives.known_lives(self._connection)
-            self.behind = lives.slots_behind(self._connection)
-            self.restored = database.get_number(self._connection, lives.RESTORED)
-            self.mark = marks.own_mark(self._connection)
-            self.known_marks: Mapping[str, int] = marks.known_marks(self._connection)
-        except apsw.Error as error:
-            self.abandon()
-            raise (database.damaged(file, error) if is_damage(error) else database.as_error(error)) from error
+            self._state = state = engine.state()  # the writer takes it over at the start
+        except AmberioError as error:
+            engine.abandon()
+            if isinstance(error, RottenPages):
+                raise Damaged(f"{engine.place}: is damaged: {error}; {replacement(engine.place.parent)}") from error
+            raise
+        self.counted = state.number(INCARNATION)
+        self.rounds = state.number(ROUNDS)
+        self.life = state.number(lives.LIFE)
+        self.lives = state.lives
+        self.behind = state.behind
+        self.restored = state.number(lives.RESTORED)
+        self.mark = state.number(marks.OWN)
+        self.known_marks: Mapping[str, int] = marks.known_marks(state)
         self.disk = 1
         self.incarnation = lives.next_incarnation(self.counted, self.life)
         self.failed = asyncio.Event()
@@ -53,15 +57,17 @@ class OpenedDisk:
 
     def claim(self) -> Claim:
         """What the disk records about itself."""
-        try:
-            return read_claim(self._connection)
-        except apsw.Error as error:
-            raise database.as_error(error) from error
+        number = self._state.number
+        is_used = number(INCARNATION) > 0 or number(lives.LIFE) > 0
+        return Claim(number("disk"), number("is_settled") == 1, is_used, self._state.disks)
 
     def be(self, disk: int, listed: Sequence[Disk], *, is_settled: bool) -> None:
         """Record durably which of these disks this is (membership.py)."""
         self.disk = disk
-        self._write(lambda: put_claim(self._connection, disk, listed, is_settled=is_settled))
+        self._write(self._claiming(listed, is_settled=is_settled))
+
+    def _claiming(self, listed: Sequence[Disk], *, is_settled: bool) -> Batch:
+        return Batch(numbers={"disk": self.disk, "is_settled": int(is_settled)}, disks=tuple(listed))
 
     @property
     def is_initialised(self) -> bool:
@@ -75,14 +81,9 @@ class OpenedDisk:
 
         # a disk with data keeps its mark, which may yet show that it is an old copy
         mark = self.mark if self.is_initialised else first_mark(life)
-
-        def write() -> None:
-            lives.begin_life(self._connection, life, behind)
-            database.set_number(self._connection, marks.OWN, mark)
-            if listed is not None:
-                put_claim(self._connection, self.disk, listed, is_settled=True)
-
-        self._write(write)
+        claim = Batch() if listed is None else self._claiming(listed, is_settled=True)
+        numbers = {**claim.numbers, lives.LIFE: life, marks.OWN: mark}
+        self._write(msgspec.structs.replace(claim, numbers=numbers, behind=self._state.behind.union(behind)))
         self.life, self.mark = life, mark
         self.behind |= frozenset(behind)
         self.incarnation = lives.next_incarnation(self.counted, life)
@@ -92,11 +93,8 @@ class OpenedDisk:
         return 0 < self.restored == self.life
 
     def be_restored(self, life: int) -> None:
-        def write() -> None:
-            lives.be_restored(self._connection, life)
-            marks.forget_marks(self._connection, first_mark(life))
-
-        self._write(write)
+        numbers = {lives.LIFE: life, lives.RESTORED: life, **marks.forget_marks(self._state, first_mark(life))}
+        self._write(Batch(numbers=numbers, lives={}))
         self.life = self.restored = life
 
     @property
@@ -127,52 +125,42 @@ class OpenedDisk:
 
         Raises ConfigError if the database is damaged.
         """
-        try:
-            return list(database.read_events(self._connection))
-        except (apsw.Error, TypeError) as error:
-            raise ConfigError(f"{self._file}: is damaged: {error}; {replacement(self._file.parent)}") from None
+        return self.engine.events()
 
     def begin(self) -> None:
-        def write() -> None:
-            self._connection.execute("DELETE FROM events")
-            database.set_number(self._connection, "incarnation", self.incarnation)
-
-        self._write(write)
+        self._write(Batch(prune=ALL_EVENTS, numbers={INCARNATION: self.incarnation}))
 
     def abandon(self) -> None:
-        database.abandon(self._connection)
+        self.engine.abandon()
 
-    def _write(self, write: Callable[[], None]) -> None:
-        """Run `write` in a durable transaction, before the node serves; raises DiskFull, InternalError."""
-        try:
-            unless_rotten(lambda: database.commit(self._connection, write), self._rebuild)
-        except apsw.Error as error:
-            raise database.as_error(error) from error
+    def _write(self, batch: Batch) -> None:
+        """Commit a batch before the node serves; raises DiskFull, InternalError."""
+        unless_rotten(lambda: self.engine.commit(batch), self._rebuild)
+        self._state = self._state.after(batch)
 
-    def _rebuild(self) -> tuple[list[str], tuple[int, int, int]]:
+    def _rebuild(self) -> tuple[list[str], Waiting]:
         """Rebuild a database in which pages have rotted; runs in the writing thread.
 
-        Returns the paths whose registers are lost, and by how much the archive backlog shrank (`database.waiting`).
-        Raises apsw.Error if nobody can know what is missing, or there is no room.
+        Returns the paths whose registers are lost, and by how much the archive backlog shrank. Raises RottenPages if
+        nobody can know what is missing, DiskFull.
         """
-        log.error("pages of the database have rotted; the others are written anew", file=str(self._file))
+        file = str(self.engine.place)
+        log.error("pages of the database have rotted; the others are written anew", file=file)
         try:
-            before = database.waiting(self._connection)
-        except apsw.Error as error:
-            if not is_damage(error):
-                raise
+            before = self.engine.waiting()
+        except RottenPages:
             before = None  # an index has rotted, so no row has, or the next line fails
-        lost = mending.rebuild(self._connection, self._file, self._vfs, self._slot_of, keep=self.is_only_copy)
-        after = database.waiting(self._connection)
-        with contextlib.suppress(apsw.Error):  # the log has everything; this clears rotten pages sooner
-            database.copy_back(self._connection)
+        lost = self.engine.repair(self._slot_of, keep=self.is_only_copy)
+        after = self.engine.waiting()
+        with contextlib.suppress(AmberioError):  # the log has everything; this clears rotten pages sooner
+            self.engine.checkpoint()
         before = before or after
-        log.warning("the database is whole again", file=str(self._file), lost_registers=len(lost))
+        log.warning("the database is whole again", file=file, lost_registers=len(lost))
         return lost, (before[0] - after[0], before[1] - after[1], before[2] - after[2])
 
     def _stop_if_unknowable(self, error: AmberioError) -> None:
         """After a failed fsync the disk's contents are unknown, so nothing may be answered from memory any more."""
         if isinstance(error, InternalError) and self._broken is None:
-            log.critical("the disk failed; it is out of service", file=str(self._file), error=str(error))
+            log.critical("the disk failed; it is out of service", file=str(self.engine.place), error=str(error))
             self._broken = DiskFailed(f"{error}; it is out of service here, ask another node")
             self.when_failed()

@@ -1,25 +1,25 @@
 """Queries of one disk's registers that run off the event loop: pages of registers, and the node's own counters.
 
 A query sees the last commit, and does not wait for steps in flight. Steps and reads of single registers are in
-`registers.py`, rows in `database.py`.
+`registers.py`, rows in the engine.
 """
 
 import asyncio
 from collections.abc import Callable, Collection, Sequence
+from functools import partial
 from typing import TypeVar
 
-import apsw
 import msgspec
 
 from impl.errors import AmberioError, NotReady
 from impl.model import AcceptedPage, Ballot, Head, Rows, SetAside, Unshipped, present
-from impl.storage import database, lives, pages, scans
-from impl.storage.database import Checked, WithParts
+from impl.storage import lives, walks
+from impl.storage.engine import Batch, RottenPages, RottenRow, RottenRows, Scan, View, as_error
+from impl.storage.listing import SCAN_BYTES_MAX
 from impl.storage.opened import OpenedDisk
-from impl.storage.pages import is_damage
-from impl.storage.rows import RottenRow, RottenRows
 from impl.storage.slotlets import Slotlet, path_hash, slotlets_of
-from impl.storage.workers import Reader, Writer
+from impl.storage.walks import Checked, WithParts
+from impl.storage.workers import Change, Reader, Writer
 
 Answer = TypeVar("Answer")
 
@@ -27,7 +27,7 @@ Answer = TypeVar("Answer")
 class Queries(OpenedDisk):
     """The queries of `face.Store`, for one disk; they work once `_loop`, `_writer` and `_reader` are set."""
 
-    scan_bytes_max = scans.SCAN_BYTES_MAX
+    scan_bytes_max = SCAN_BYTES_MAX
     _loop: asyncio.AbstractEventLoop
     _writer: Writer
     _reader: Reader
@@ -42,70 +42,60 @@ class Queries(OpenedDisk):
         with_tombstones: bool = True,
         with_heads: bool = True,
     ) -> Rows:
-        bytes_max, may_skip = self.scan_bytes_max, self.is_only_copy
-
-        def query(connection: apsw.Connection) -> Rows:
-            with connection:  # one snapshot for both
-                rows = scans.scan(
-                    connection, prefix, after, limit, with_older, with_tombstones, bytes_max, may_skip, with_heads
-                )
-                last = database.last_event(connection)
-            return rows if may_skip else msgspec.structs.replace(rows, as_of=((self.disk, last),))
-
-        return await self._ask_reader(query)
+        scan = Scan(
+            prefix, after, limit, with_older, with_tombstones, with_heads, self.scan_bytes_max, self.is_only_copy
+        )
+        rows, last = await self._ask_reader(lambda view: view.scan(scan))
+        return rows if scan.may_skip else msgspec.structs.replace(rows, as_of=((self.disk, last),))
 
     async def at(self, paths: Sequence[str]) -> Rows:
-        return await self._ask_reader(lambda connection: scans.at(connection, paths))
+        return await self._ask_reader(lambda view: view.at(paths))
 
     async def fresh_deletions(self, after: str, limit: int) -> list[tuple[str, Ballot]]:
-        return await self._ask_reader(lambda connection: scans.fresh_deletions(connection, after, limit))
+        return await self._ask_reader(lambda view: view.fresh_deletions(after, limit))
 
     async def lacking(self, deletions: Sequence[tuple[str, Ballot]]) -> list[str]:
-        return await self._ask_reader(lambda connection: scans.lacking(connection, deletions))
+        return await self._ask_reader(lambda view: view.lacking(deletions))
 
     async def agree_on_deletions(self, agreed: Sequence[tuple[str, Ballot]]) -> None:
-        await self._ask_writer(lambda connection: scans.agree_on_deletions(connection, agreed))
+        await self._ask_writer(lambda _: Batch(agreed=agreed))
 
     async def accepted_page(self, slots: Collection[int], after: str | None, limit: int) -> AcceptedPage:
-        return await self._ask_reader(lambda connection: database.accepted_page(connection, slots, after, limit))
+        return await self._ask_reader(lambda view: view.accepted_page(slots, after, limit))
 
     async def known_page(self, slots: Collection[int], after: str | None, limit: int) -> tuple[list[str], str | None]:
-        return await self._ask_reader(lambda connection: database.known_page(connection, slots, after, limit))
+        return await self._ask_reader(lambda view: walks.known_page(view, slots, after, limit))
 
     async def unshipped(self, after: tuple[int, str], limit: int) -> list[Unshipped]:
-        return await self._ask_reader(lambda connection: database.unshipped(connection, after, limit))
+        return await self._ask_reader(lambda view: view.unshipped(after, limit))
 
     async def set_aside(self, after: str, limit: int) -> list[tuple[str, SetAside]]:
-        return await self._ask_reader(lambda connection: database.set_aside(connection, after, limit))
+        return await self._ask_reader(lambda view: view.set_aside(after, limit))
 
     async def unsettled(self, after: str, limit: int) -> list[tuple[str, int]]:
-        return await self._ask_reader(lambda connection: database.unsettled(connection, after, limit))
+        return await self._ask_reader(lambda view: view.unsettled(after, limit))
 
     async def imported_part(self, path: str, etag: str, part: int) -> str | None:
-        return await self._ask_reader(lambda connection: database.imported_part(connection, path, etag, part))
+        return await self._ask_reader(lambda view: view.imported_part(path, etag, part))
 
     async def keep_imported_part(self, path: str, etag: str, part: int, digest: str) -> None:
-        row = path, etag, part, digest
-        await self._ask(
-            lambda: self._writer.change(self._loop, lambda connection: database.keep_imported_part(connection, *row))
-        )
+        await self._ask_writer(lambda _: Batch(imported=[(path, etag, part, digest)]))
 
     async def registers_with_parts(self, after: str, limit: int) -> WithParts:
-        page = await self._ask_reader(lambda connection: database.registers_with_parts(connection, after, limit))
+        page = await self._ask_reader(lambda view: walks.registers_with_parts(view, after, limit))
         self.found_rotten(page.rotten)
         return page
 
     async def check_page(self, after: str, limit: int) -> Checked:
-        checked = await self._ask_reader(lambda connection: database.check_page(connection, after, limit))
+        checked = await self._ask_reader(lambda view: walks.check_page(view, after, limit))
         self.found_rotten(checked.rotten)
         return checked
 
     async def check_file(self, first: int, count: int) -> int:
-        read, is_right = await self._ask_reader(lambda _: pages.check_file(self._file, self._vfs, first, count))
+        check = partial(self.engine.check_file, first, count)
+        read, is_right = await self._ask_reader(lambda _: check())
         if not is_right:  # or it was just being written: look again where nothing writes meanwhile
-            again: list[tuple[int, bool]] = []
-            await self._ask_writer(lambda _: again.append(pages.check_file(self._file, self._vfs, first, count)))
-            read, is_right = again[-1]
+            read, is_right = await self._ask(lambda: self._writer.between_commits(self._loop, check))
         if not is_right:
             await self._ask(lambda: asyncio.shield(self.mended()))
         return read
@@ -115,24 +105,24 @@ class Queries(OpenedDisk):
         raise NotImplementedError
 
     async def recall(self, key: str) -> int:
-        return await self._ask_reader(lambda connection: database.get_number(connection, key))
+        return await self._ask_reader(lambda _: self._writer.state.number(key))
 
     async def remember(self, key: str, value: int) -> None:
-        await self._ask_writer(lambda connection: database.set_number(connection, key, value))
+        await self._ask_writer(lambda _: Batch(numbers={key: value}))
 
     async def learn(self, node: str, life: int) -> None:
-        await self._ask_writer(lambda connection: lives.learn(connection, node, life))
+        await self._ask_writer(lambda state: lives.learn(state, node, life))
         self.lives = {**self.lives, node: max(life, self.lives.get(node, 0))}
 
     async def slotlets(self, slot: int, prefix_len: int) -> list[Slotlet]:
-        return await self._ask_reader(lambda connection: slotlets_of(database.of_slot(connection, slot), prefix_len))
+        return await self._ask_reader(lambda view: slotlets_of(view.of_slot(slot), prefix_len))
 
     async def heads(self, slot: int, prefixes: Sequence[str]) -> list[tuple[str, Head]]:
         wanted = tuple(prefixes)
         return await self._ask_reader(
-            lambda connection: [
+            lambda view: [
                 (path, head)
-                for path, register in database.of_slot(connection, slot)
+                for path, register in view.of_slot(slot)
                 if (head := present(register.head)) is not None and path_hash(path).startswith(wanted)
             ]
         )
@@ -144,10 +134,10 @@ class Queries(OpenedDisk):
         """Record durably here too that rounds up to `last` were handed out; raises DiskFull, InternalError."""
         await self._ask(lambda: self._writer.keep_rounds(self._loop, last))
 
-    async def _ask_reader(self, query: Callable[[apsw.Connection], Answer]) -> Answer:
+    async def _ask_reader(self, query: Callable[[View], Answer]) -> Answer:
         return await self._ask(lambda: self._reader.ask(self._loop, query))
 
-    async def _ask_writer(self, change: Callable[[apsw.Connection], None]) -> None:
+    async def _ask_writer(self, change: Change) -> None:
         await self._ask(lambda: self._writer.change(self._loop, change))
 
     async def _ask(self, begin: Callable[[], asyncio.Future[Answer]]) -> Answer:
@@ -156,10 +146,8 @@ class Queries(OpenedDisk):
         try:
             try:
                 return await begin()
-            except apsw.Error as error:
-                if not is_damage(error):
-                    raise
-            await asyncio.shield(self.mended())
+            except RottenPages:
+                await asyncio.shield(self.mended())
             return await begin()
         except RottenRows as error:
             self.found_rotten(error.rows)
@@ -169,8 +157,8 @@ class Queries(OpenedDisk):
 
     def _failed(self, error: BaseException) -> AmberioError:
         """Translate an error for the caller. A disk that cannot be repaired is taken out of service."""
-        failed = database.as_error(error)
-        if is_damage(error):
+        failed = as_error(error)
+        if isinstance(error, RottenPages):
             self._stop_if_unknowable(failed)
         return failed
 

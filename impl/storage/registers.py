@@ -1,18 +1,17 @@
 """Every register of this node: steps are decided on the event loop, and one writer makes them durable by group commit.
 
 The loop has the newest state of each path in flight, and a bounded cache of those used last, so most steps are decided
-without the disk. One writer thread takes everything queued while it was busy, and commits it with one fsync (WAL,
-synchronous=FULL). The loop then publishes the whole group in order: events go to the trace, answers to the callers. No
-state is visible before it is on disk. If a commit fails, so does every step decided on top of it.
+without the disk. One writer thread takes everything queued while it was busy, and commits it with one fsync.
+The loop then publishes the whole group in order: events go to the trace, answers to the callers. No state is visible
+before it is on disk. If a commit fails, so does every step decided on top of it.
 
 A path is cold (a reader thread fetches it), in flight, or neither; never both, so a read cannot be overtaken. Rows are
-in `impl/storage/database.py`; the rules are in `impl/protocol/acceptor.py`.
+the engine's (`engine.py`); the rules are in `impl/protocol/acceptor.py`.
 """
 
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
-from pathlib import Path
 from typing import Final, TypeVar
 
 import structlog
@@ -21,16 +20,16 @@ from impl.errors import AmberioError, InternalError, Overloaded, RegisterLost, a
 from impl.model import NO_BALLOT, VIRGIN, Register
 from impl.protocol import events
 from impl.protocol.acceptor import Step
-from impl.storage import database, marks
+from impl.storage import marks
 from impl.storage.backlog import Backlog
 from impl.storage.cache import Cache
 from impl.storage.commits import GroupCommits
 from impl.storage.digests import SlotDigests
+from impl.storage.engine import Engine, RottenPages, RottenRow, RottenRows
 from impl.storage.face import Rising
+from impl.storage.floors import raised_floor
 from impl.storage.metrics import StoreMetrics
-from impl.storage.pages import is_damage
 from impl.storage.queries import Queries
-from impl.storage.rows import RottenRow, RottenRows
 from impl.storage.steps import Committed, Decide, Done, Found, Job, Recover, answer, encode_event, into
 from impl.trace import Tracer
 
@@ -58,15 +57,13 @@ class Acceptors(Queries):
 
     def __init__(
         self,
-        file: Path,
+        engine: Engine,
         cache_bytes: int,
         *,
-        vfs: str | None,
-        may_migrate: bool,
         is_tiered: Callable[[str], bool],
         slot_of: Callable[[str], int],
     ) -> None:
-        super().__init__(file, vfs, slot_of, may_migrate=may_migrate)
+        super().__init__(engine, slot_of)
         self.metrics = StoreMetrics(self)
         self.digests = SlotDigests()
         self.backlog = Backlog(is_tiered)
@@ -95,7 +92,7 @@ class Acceptors(Queries):
         own, known = self.mark + rises, dict(known)
         self._has_committed &= not rises  # before the commit, as others may follow at once
         try:
-            await self._ask_writer(lambda connection: marks.keep_marks(connection, own, known))
+            await self._ask_writer(lambda state: marks.keep_marks(state, own, known))
         except AmberioError:
             self._has_committed |= rises
             raise
@@ -258,7 +255,7 @@ class Acceptors(Queries):
                 event_id = self._tracer.emit(step.event)
             if step.forgets and step.register.promised:
                 floor = self._floors.get(job.slot, VIRGIN)
-                self._floors[job.slot] = database.raised_floor(floor, step.register)
+                self._floors[job.slot] = raised_floor(floor, step.register)
             if step.taken:
                 self._lost.pop(job.path, None)
                 self.digests.change(job.path, job.slot, job.found.accepted, step.register.accepted)
@@ -332,10 +329,10 @@ class Acceptors(Queries):
                 else:  # one bad row or page must not fail the others
                     self._fetch(path, may_mend=True)
 
-        self._reader.ask(self._loop, lambda connection: database.read_all(connection, paths)).add_done_callback(arrived)
+        self._reader.ask(self._loop, lambda view: view.read_all(paths)).add_done_callback(arrived)
 
     def _fetch(self, path: str, may_mend: bool) -> None:
-        read = self._reader.ask(self._loop, lambda connection: database.read(connection, path))
+        read = self._reader.ask(self._loop, lambda view: view.read_all([path]).get(path))
         read.add_done_callback(lambda done: self._arrived(path, done.result, may_mend))
 
     def _arrived(self, path: str, read: Callable[[], Register | None], may_mend: bool) -> None:
@@ -346,7 +343,7 @@ class Acceptors(Queries):
         except RottenRows as error:
             register = self._lose(path, error.rows[0])
         except Exception as error:
-            if may_mend and is_damage(error):
+            if may_mend and isinstance(error, RottenPages):
                 self.mended().add_done_callback(lambda _: self._fetch(path, may_mend=False))
                 return
             register = self._failed(error)

@@ -1,4 +1,4 @@
-"""The database of one disk as a whole: its start and its close, its totals, and its repair.
+"""The store of one disk as a whole: its start and its close, its totals, and its repair.
 
 What happens in between is in `registers.py` (single registers) and `queries.py` (pages).
 `opened.py` has the identity of the disk.
@@ -6,17 +6,15 @@ What happens in between is in `registers.py` (single registers) and `queries.py`
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
-from pathlib import Path
-
-import apsw
 
 from impl.errors import AmberioError
-from impl.model import VIRGIN, Register, slot_of
+from impl.model import Register, slot_of
 from impl.protocol import events
 from impl.protocol.acceptor import Step
-from impl.storage import database, lives
+from impl.storage import lives
 from impl.storage.digests import counted
-from impl.storage.pages import is_damage, unless_rotten
+from impl.storage.engine import Batch, Engine, RottenPages, as_error, unless_rotten
+from impl.storage.floors import raised_floors
 from impl.storage.registers import Acceptors
 from impl.storage.reserve import Reserve
 from impl.storage.steps import encode_event, into
@@ -29,22 +27,17 @@ class RegisterStore(Acceptors):
 
     def __init__(
         self,
-        file: Path,
+        engine: Engine,
         cache_bytes: int,
         *,
-        vfs: str | None = None,
-        log_pages_max: int | None = None,
-        may_migrate: bool = True,
         is_tiered: Callable[[str], bool] = lambda _: False,
         slot_of: Callable[[str], int] = slot_of,
     ) -> None:
-        """Open the database; raises ConfigError, DiskFull.
+        """Take over an open engine; raises Damaged, InternalError.
 
-        `vfs` and `log_pages_max` come from the disk (impl/doors.py); `may_migrate` allows migrating an older format;
         `is_tiered` returns whether a path goes to the archive; `slot_of` must be the one that callers of `apply` use.
         """
-        super().__init__(file, cache_bytes, vfs=vfs, may_migrate=may_migrate, is_tiered=is_tiered, slot_of=slot_of)
-        self._log_pages_max = log_pages_max or database.WAL_PAGES_MAX
+        super().__init__(engine, cache_bytes, is_tiered=is_tiered, slot_of=slot_of)
         self._is_tiered = is_tiered
         self.reserve: Reserve | None = None
         """The space that the disk reserves for deletes; set it before `start`."""
@@ -54,29 +47,26 @@ class RegisterStore(Acceptors):
     def start(self, loop: asyncio.AbstractEventLoop, tracer: Tracer) -> None:
         self._tracer = tracer
         self._loop = loop
-        try:
-            self.backlog.load(*unless_rotten(lambda: database.waiting(self._connection), self._mend))
-            self._floors = dict(database.floors(self._connection))
-            unless_rotten(self._count, self._mend)
-        except apsw.Error as error:
-            raise database.as_error(error) from error
-        self._writer = Writer(self._connection, self._log_pages_max, self._is_tiered, self.reserve, self._mend)
-        self._reader = Reader(self._file, None if self._vfs is None else self._connection)
+        self.backlog.load(*unless_rotten(self.engine.waiting, self._mend))
+        self._floors = dict(self._state.floors)
+        unless_rotten(self._count, self._mend)
+        self._writer = Writer(self.engine, self._state, self._is_tiered, self.reserve, self._mend)
+        self._reader = Reader(self.engine)
         self._commits.start(loop, self._writer, self._before_commit)
 
     def _count(self) -> None:
         """Compute the digests of what is accepted, while nothing is being committed."""
         self.digests.clear()
-        if self._vfs is not None:
-            self.digests.load(counted(database.accepted(self._connection)))
+        if self.engine.has_snapshots:
+            self._counter.start(self._loop, self.engine, self.digests.load, self._not_counted)
         else:
-            self._counter.start(self._loop, self._file, self.digests.load, self._not_counted)
+            self.digests.load(counted(self.engine.accepted()))
 
     def _not_counted(self, cause: BaseException) -> None:
-        if is_damage(cause):
+        if isinstance(cause, RottenPages):
             self.mended().add_done_callback(self._perhaps_mended)
         else:
-            self._stop_if_unknowable(database.as_error(cause))
+            self._stop_if_unknowable(as_error(cause))
 
     def _perhaps_mended(self, mending: asyncio.Future[None]) -> None:
         if not mending.cancelled() and (cause := mending.exception()) is not None:
@@ -106,13 +96,8 @@ class RegisterStore(Acceptors):
             self._number += 1
             numbered = [(self._number, encode_event(back))]
             self._tracer.flush()
-
-        def write(connection: apsw.Connection) -> None:
-            lives.catch_up(connection, floors)
-            database.write(connection, [], numbered, 0)
-
         try:
-            await self._ask_writer(write)
+            await self._ask_writer(lambda state: lives.catch_up(state, floors, numbered))
         except AmberioError:
             if numbered and self._number == numbered[0][0]:
                 self._number -= 1
@@ -123,12 +108,8 @@ class RegisterStore(Acceptors):
         self.behind -= floors.keys()
 
     async def raise_floors(self, floors: Mapping[int, Register]) -> None:
-        def write(connection: apsw.Connection) -> None:
-            for slot, floor in floors.items():
-                database.raise_floor(connection, slot, floor)
-
         if floors:
-            await self._ask_writer(write)
+            await self._ask_writer(lambda state: Batch(floors=raised_floors(state.floors, floors.items())))
             self._publish_floors(floors)
             await self.await_steps()
 
@@ -139,12 +120,15 @@ class RegisterStore(Acceptors):
                 await self.apply(path, self._slot_of(path), lambda register: Step(register, False, None))
 
     def _publish_floors(self, floors: Mapping[int, Register]) -> None:
-        for slot, left in floors.items():
-            self._floors[slot] = database.raised_floor(self._floors.get(slot, VIRGIN), left)
+        self._floors |= raised_floors(self._floors, floors.items())
         self._cache.drop(lambda path: self._slot_of(path) in floors)  # what has no row is found anew, with the floor
 
     def prune_events(self, number: int, disk: int = 1) -> None:
         self._commits.prune = number
+
+    def abandon(self) -> None:
+        self._commits.stop()
+        super().abandon()
 
     async def close(self) -> None:
         if self._counting_anew is not None:
@@ -156,9 +140,10 @@ class RegisterStore(Acceptors):
                 arrived: asyncio.Future[Register | AmberioError] = self._loop.create_future()
                 next(iter(self._cold.values())).append(into(arrived))
                 await arrived
+        self._commits.stop()
         await self._writer.close(self._loop)
         await self._reader.close(self._loop)
         if self._broken is None:
-            self._connection.close()
+            self.engine.close()
         else:
             self.abandon()  # to copy the log back now would trust a disk that has failed

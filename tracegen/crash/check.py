@@ -12,8 +12,8 @@ from impl.archive.face import Archive, Fetched
 from impl.cluster.registry.file import DirectoryFile
 from impl.errors import AmberioError, ArchiveChanged, NeverWritten, NotInArchive
 from impl.model import Register, slot_of
-from impl.storage import migrate
 from impl.storage.layout import Layout
+from impl.storage.sqlite import migrate
 from tracegen.crash.witness import Owed, Witness
 from tracegen.crash.workload import CONFIGURATION, PATHS, Store, open_archive
 

@@ -21,10 +21,11 @@ from impl.errors import AmberioError
 from impl.model import NO_BALLOT, Applied, Ballot, Head, PartRef, Register, slot_of
 from impl.protocol.acceptor import on_accept, on_prepare
 from impl.protocol.messages import Accept, Prepare
-from impl.storage import migrate
 from impl.storage.layout import Layout, Lock
 from impl.storage.parts import PartStore
-from impl.storage.rows import row_of
+from impl.storage.sqlite import migrate
+from impl.storage.sqlite.engine import Sqlite
+from impl.storage.sqlite.rows import row_of
 from impl.storage.steps import Decide
 from impl.storage.store import RegisterStore
 from impl.storage.uses import Part
@@ -51,7 +52,7 @@ class Store:
         self._lock = Lock(directory)
         try:
             layout = Layout(directory)
-            self.registers = RegisterStore(layout.database, CACHE_BYTES, log_pages_max=LOG_PAGES_MAX)
+            self.registers = RegisterStore(Sqlite(layout.database, log_pages_max=LOG_PAGES_MAX), CACHE_BYTES)
             if not self.registers.is_initialised:
                 self.registers.initialise(1, ())
             self.registers.begin()

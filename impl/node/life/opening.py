@@ -28,6 +28,7 @@ from impl.storage.face import Store
 from impl.storage.layout import Layout, Lock
 from impl.storage.membership import Configured
 from impl.storage.reserve import RealSpace, Reserve, Room, Space
+from impl.storage.sqlite.engine import Sqlite
 from impl.storage.store import RegisterStore
 from impl.trace import FileTrace, NoTrace, Tracer, complete
 
@@ -200,11 +201,8 @@ def _open_disks(start: _Start, undo: ExitStack, *, may_lose: bool = False) -> _O
 
         def open_store(database: Path = layout.database, disk: Disk = disk) -> RegisterStore:
             return RegisterStore(
-                database,
+                Sqlite(database, vfs=disk.vfs, log_pages_max=disk.log_pages_max, may_migrate=start.may_migrate),
                 settings.limits.cache_bytes // len(me.disks),
-                vfs=disk.vfs,
-                log_pages_max=disk.log_pages_max,
-                may_migrate=start.may_migrate,
                 is_tiered=lambda path: settings.archive.mode_of(path) != "none",
                 slot_of=lambda path: slot_of(path, cluster.wanted.total_slots),
             )

@@ -28,8 +28,8 @@ from impl.node.request.coordinator import Coordinator
 from impl.node.topology import Topology
 from impl.protocol import events
 from impl.protocol.rejoining import enough_others
-from impl.storage.database import raised_floor
 from impl.storage.face import LifeRecord
+from impl.storage.floors import raised_floor
 from impl.trace import Tracer
 
 EVERY_S: Final = 0.5

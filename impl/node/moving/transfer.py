@@ -25,7 +25,7 @@ from impl.node.request.coordinator import Coordinator
 from impl.protocol import events
 from impl.protocol.membership import receivers
 from impl.protocol.read_leases import GRANT_MS
-from impl.storage.database import raised_floor
+from impl.storage.floors import raised_floor
 
 PATHS_AT_ONCE_MAX: Final = 32
 SLOTS_AT_ONCE: Final = 16

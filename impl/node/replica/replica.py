@@ -24,7 +24,7 @@ from impl.protocol.tiering import on_confirm, on_set_aside
 from impl.protocol.tombstones import may_have_accepted
 from impl.storage.digests import digest_of
 from impl.storage.face import Lists, ReplicaState
-from impl.storage.rows import without_body
+from impl.storage.listing import without_body
 from impl.storage.steps import Committed
 from impl.trace import Tracer
 

@@ -12,6 +12,7 @@ from impl.node.topology import Topology
 from impl.storage.disks import join
 from impl.storage.face import Store
 from impl.storage.membership import Configured
+from impl.storage.sqlite.engine import Sqlite
 from impl.storage.store import RegisterStore
 
 OURS, OTHERS = ReplicaSet(("n1", "n2", "n3"), 2), ReplicaSet(("n2", "n3", "n4"), 2)
@@ -25,14 +26,14 @@ TOPOLOGY = Topology(NodeIdentity("n1", 0, "c0ffee"), ("n1", "n2", "n3", "n4"), G
 def test_an_empty_disk_begins_the_life_after_all_reported_ones_and_has_lost_all_slots_it_may_have(
     tmp_path: Path, reported: tuple[int, ...], life: int, behind: tuple[int, ...]
 ) -> None:
-    store = RegisterStore(tmp_path / "registers.db", 0)
+    store = RegisterStore(Sqlite(tmp_path / "registers.db"), 0)
     begin_life(store, TOPOLOGY, reported)
     assert (store.life, store.behind) == (life, frozenset(behind))
     store.abandon()
 
 
 def test_the_disks_of_a_used_node_cannot_be_declared_new(tmp_path: Path) -> None:
-    store = RegisterStore(tmp_path / "registers.db", 0)
+    store = RegisterStore(Sqlite(tmp_path / "registers.db"), 0)
     begin_first_life(store, "n1")
     with pytest.raises(ConfigError, match="start without --init"):
         begin_first_life(store, "n1")
@@ -47,7 +48,7 @@ def test_beside_a_disk_that_knows_a_later_life_than_the_others_a_new_one_begins_
         place.path.mkdir()
 
     def opened() -> tuple[Store, list[RegisterStore]]:
-        stores = [RegisterStore(place.path / "registers.db", 0) for place in configured]
+        stores = [RegisterStore(Sqlite(place.path / "registers.db"), 0) for place in configured]
         return join("n1", configured, stores, len(GROUPS))[0], stores
 
     node, stores = opened()

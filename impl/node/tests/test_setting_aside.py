@@ -7,7 +7,8 @@ import pytest
 
 from impl.doors import RealDisk
 from impl.node.life.opening import _move_aside
-from impl.storage import database
+from impl.storage.engine import Batch
+from impl.storage.sqlite import database
 
 
 class Killed(BaseException):
@@ -32,12 +33,12 @@ def test_a_database_is_never_found_without_its_log(tmp_path: Path, moves: int) -
     """Else the next start would take it for whole, without the commits in the log."""
     file = tmp_path / "registers.db"
     connection = database.open_database(file)
-    database.commit(connection, partial(database.set_number, connection, "step", 1))
+    database.commit(connection, partial(database.write_batch, connection, Batch(numbers={"step": 1})))
     database.copy_back(connection)
-    database.commit(connection, partial(database.set_number, connection, "step", 2))
+    database.commit(connection, partial(database.write_batch, connection, Batch(numbers={"step": 2})))
     database.abandon(connection)
     with pytest.raises(Killed):
         _move_aside(file, "damaged", LastMoves(moves))
     connection = database.open_database(file)
-    assert database.get_number(connection, "step") in (0, 2)
+    assert database.read_state(connection).number("step") in (0, 2)
     connection.close()

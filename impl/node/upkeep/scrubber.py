@@ -26,8 +26,8 @@ from impl.model import PART_BYTES, PartRef
 from impl.node.request.uploads import Uploads
 from impl.node.topology import Topology
 from impl.storage.face import Upkeep
-from impl.storage.pages import PAGE_BYTES
 from impl.storage.parts import PartStore
+from impl.storage.sqlite.pages import PAGE_BYTES
 
 DIGEST: Final = re.compile(r"[0-9a-f]{64}")
 PLACE: Final = "scrubbed_slots"

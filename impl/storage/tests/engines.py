@@ -14,6 +14,7 @@ from impl.model import slot_of
 from impl.storage.disks import join
 from impl.storage.face import Store
 from impl.storage.membership import Configured
+from impl.storage.sqlite.engine import Sqlite
 from impl.storage.store import RegisterStore
 from impl.storage.tests.rig import CACHE_BYTES, WAIT_S, Remembering
 from impl.trace import Tracer
@@ -44,7 +45,7 @@ def two_disks(directory: Path, cache_bytes: int) -> Store:
 
 
 def _disk(directory: Path, cache_bytes: int) -> RegisterStore:
-    return RegisterStore(directory / "registers.db", cache_bytes, is_tiered=lambda _: True, slot_of=slot)
+    return RegisterStore(Sqlite(directory / "registers.db"), cache_bytes, is_tiered=lambda _: True, slot_of=slot)
 
 
 ENGINES: Final[Mapping[str, Engine]] = {"one disk": one_disk, "two disks": two_disks}

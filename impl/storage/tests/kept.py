@@ -13,7 +13,7 @@ import msgspec
 
 from impl.errors import AmberioError
 from impl.model import VIRGIN, Ballot, Head, Register, Rows
-from impl.storage.rows import without_body
+from impl.storage.listing import without_body
 from impl.storage.tests.bursts import PATHS, Burst, slot_of
 from impl.storage.uses import Part
 

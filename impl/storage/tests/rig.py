@@ -17,6 +17,7 @@ from impl.protocol import events
 from impl.protocol.acceptor import on_accept, on_prepare
 from impl.protocol.messages import Accept, Prepare
 from impl.storage.reserve import Reserve
+from impl.storage.sqlite.engine import Sqlite
 from impl.storage.steps import Decide
 from impl.storage.store import RegisterStore
 from impl.trace import Tracer
@@ -89,7 +90,7 @@ async def opened(
     reserve: Reserve | None = None,
 ) -> AsyncIterator[RegisterStore]:
     """The store of a directory, closed cleanly at the end."""
-    store = RegisterStore(directory / "registers.db", cache_bytes, is_tiered=lambda _: is_tiered)
+    store = RegisterStore(Sqlite(directory / "registers.db"), cache_bytes, is_tiered=lambda _: is_tiered)
     store.reserve = reserve
     store.begin()
     store.start(asyncio.get_running_loop(), tracer or Remembering())
@@ -131,6 +132,7 @@ def preparing(path: str, round: int) -> Decide:
 
 def limit_pages(store: RegisterStore, more: int) -> None:
     """Let the database grow by so many pages and no further: a full disk, as SQLite reports it."""
-    connection: apsw.Connection = store._connection
+    assert isinstance(store.engine, Sqlite)
+    connection = store.engine.connection
     used = int(connection.pragma("page_count"))
     connection.pragma("max_page_count", used + more)

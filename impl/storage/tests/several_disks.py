@@ -5,13 +5,14 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import cast
 
-import apsw
 import pytest
 
+from impl.errors import InternalError
 from impl.model import Register, slot_of
 from impl.storage.disks import Disks, join
 from impl.storage.face import Store
 from impl.storage.membership import Configured
+from impl.storage.sqlite.engine import Sqlite
 from impl.storage.store import RegisterStore
 from impl.storage.tests.rig import CACHE_BYTES, Remembering, accepting
 
@@ -30,7 +31,7 @@ class Opened:
     def __init__(self, configured: Sequence[Configured], tracer: Remembering | None = None) -> None:
         for place in configured:
             place.path.mkdir(exist_ok=True)
-        self.stores = [RegisterStore(place.path / "registers.db", CACHE_BYTES) for place in configured]
+        self.stores = [RegisterStore(Sqlite(place.path / "registers.db"), CACHE_BYTES) for place in configured]
         self.tracer = tracer or Remembering()
         try:
             self.node, self.directories = join(NODE, configured, self.stores, SLOTS)
@@ -62,6 +63,6 @@ def break_disk(node: Store, disk: int, monkeypatch: pytest.MonkeyPatch) -> None:
     store = cast(Disks, node)._stores[disk]
 
     def fail(group: object, prune: int, mark: int) -> float:
-        raise apsw.IOError("it is broken, as the test wants it")
+        raise InternalError("it is broken, as the test wants it")
 
     monkeypatch.setattr(store._writer, "_commit", fail)

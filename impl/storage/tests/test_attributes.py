@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 
 from impl.model import Ballot, Head, Register
 from impl.protocol.change import Change, apply
-from impl.storage import database
-from impl.storage.rows import row_of
+from impl.storage.sqlite import database
+from impl.storage.sqlite.rows import PUT, row_of
 
 PAIRS = st.lists(st.tuples(st.text(max_size=20), st.text(max_size=20)), max_size=4).map(tuple)
 
@@ -20,8 +20,8 @@ def test_attributes_come_back_with_and_without_an_inline_body(tmp_path: Path) ->
         change = Change("put", "w", etag="e", body=body, attributes=(("x-amz-meta-a", "é"),))
         register = Register(Ballot(1, "n1"), Ballot(1, "n1"), apply(change, None).head)
         with connection:
-            database.write(connection, [row_of(f"p{number}", 0, register)], [], 0)
-        assert database.read(connection, f"p{number}") == register
+            connection.executemany(PUT, [row_of(f"p{number}", 0, register)])
+        assert database.read_all(connection, [f"p{number}"]) == {f"p{number}": register}
     connection.close()
 
 

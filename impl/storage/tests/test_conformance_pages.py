@@ -22,7 +22,7 @@ from impl.model import (
 from impl.protocol.acceptor import Step, on_accept
 from impl.protocol.messages import Accept
 from impl.storage.face import Store
-from impl.storage.rows import without_body
+from impl.storage.listing import without_body
 from impl.storage.steps import Decide
 from impl.storage.tests.engines import SLOTS, Engine, every_engine, play, scratch, slot
 from impl.storage.tests.rig import accepting, head, preparing

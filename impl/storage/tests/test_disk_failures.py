@@ -14,8 +14,9 @@ from impl.errors import AmberioError, ConfigError, DiskFailed, DiskFull, Interna
 from impl.model import NO_BALLOT, VIRGIN, Ballot, Register
 from impl.protocol.acceptor import on_accept
 from impl.protocol.messages import Accept
-from impl.storage import database
 from impl.storage.reserve import Reserve
+from impl.storage.sqlite import database
+from impl.storage.sqlite.engine import Sqlite
 from impl.storage.steps import Committed
 from impl.storage.store import RegisterStore
 from impl.storage.tests.rig import CACHE_BYTES, Remembering, accepting, disk_stalled, limit_pages, opened, preparing
@@ -248,7 +249,7 @@ def test_a_damaged_table_of_events_is_refused_at_the_start(tmp_path: Path) -> No
         "PRAGMA writable_schema=1; UPDATE sqlite_schema SET rootpage = 2 WHERE name = 'events'"
     ).close()
     with pytest.raises(ConfigError, match=r"registers\.db: is damaged"):
-        RegisterStore(file, CACHE_BYTES).durable_events()
+        RegisterStore(Sqlite(file), CACHE_BYTES).durable_events()
 
 
 @pytest.fixture

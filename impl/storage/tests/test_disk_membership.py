@@ -15,9 +15,10 @@ from impl.errors import ConfigError
 from impl.model import slot_of
 from impl.protocol.marks import first_mark
 from impl.protocol.placement import deal
-from impl.storage.database import open_database
 from impl.storage.disks import dealt
-from impl.storage.membership import Claim, Configured, Disk, Membership, judge, put_claim, renewed
+from impl.storage.membership import Claim, Configured, Disk, Membership, judge, renewed
+from impl.storage.sqlite.database import open_database
+from impl.storage.sqlite.engine import Sqlite
 from impl.storage.store import RegisterStore
 from impl.storage.tests.several_disks import NODE, PATHS, SLOTS, Opened, places, write
 
@@ -241,11 +242,11 @@ def test_whatever_their_order_disks_keep_their_numbers_and_empty_ones_get_those_
 
 
 def test_a_list_is_kept_as_it_was_written(tmp_path: Path) -> None:
-    connection = open_database(tmp_path / "registers.db")
+    before = RegisterStore(Sqlite(tmp_path / "registers.db"), 0)
     listed = (Disk(1, NODE, 0.5, 2), Disk(2, NODE, 3.0))
-    put_claim(connection, 2, listed, is_settled=False)
-    connection.close()
-    store = RegisterStore(tmp_path / "registers.db", 0)
+    before.be(2, listed, is_settled=False)
+    before.engine.close()
+    store = RegisterStore(Sqlite(tmp_path / "registers.db"), 0)
     assert store.claim() == Claim(2, False, False, listed)
     store.abandon()
     assert dealt(NODE, Membership((1, 2), listed), SLOTS) == deal(NODE, {1: 0.5, 2: 3.0}, SLOTS)

@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 from impl.errors import DiskFailed, DiskFull, InternalError
 from impl.model import slot_of
 from impl.protocol.placement import deal
-from impl.storage.database import open_database
 from impl.storage.disks import Disks
 from impl.storage.face import Store
+from impl.storage.sqlite.database import open_database
 from impl.storage.store import RegisterStore
 from impl.storage.tests.rig import Remembering, limit_pages
 from impl.storage.tests.several_disks import PATHS, SLOTS, Opened, break_disk, places, write

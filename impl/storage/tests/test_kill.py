@@ -9,6 +9,7 @@ from pathlib import Path
 import msgspec
 
 from impl.model import Register
+from impl.storage.sqlite.engine import Sqlite
 from impl.storage.store import RegisterStore
 from impl.storage.tests.rig import opened
 from impl.storage.tests.victim import DATABASE, NODE, PATHS
@@ -57,15 +58,11 @@ def test_after_any_kill_everything_acknowledged_is_there_and_trace_and_disk_agre
         )
         rounds.append(first_round)
 
-        store = RegisterStore(tmp_path / DATABASE, 0)
+        store = RegisterStore(Sqlite(tmp_path / DATABASE), 0)
         assert store.incarnation == incarnation + 1
         complete(tmp_path, NODE, incarnation, store.durable_events())
-        connection = store._connection
-        disk = {
-            str(path): msgspec.convert(round, int)
-            for path, round in connection.execute("SELECT path, accepted_round FROM registers").fetchall()
-        }
-        connection.close()
+        disk = {path: register.accepted.round for path, register in store.engine.read_all(PATHS).items()}
+        store.engine.close()
 
         lines = trace_lines(tmp_path, incarnation)
         assert [line["seq"] for line in lines] == list(range(1, len(lines) + 1))
@@ -82,20 +79,20 @@ def test_after_any_kill_everything_acknowledged_is_there_and_trace_and_disk_agre
 def test_a_start_that_is_killed_before_it_serves_takes_nothing_from_the_trace_of_the_last(tmp_path: Path) -> None:
     generations, _ = load_then_kill(tmp_path, 30)
     assert generations
-    before = RegisterStore(tmp_path / DATABASE, 0)
+    before = RegisterStore(Sqlite(tmp_path / DATABASE), 0)
     events = before.durable_events()
-    before._connection.close()  # killed here: it has opened the database, and has begun nothing
+    before.engine.close()  # killed here: it has opened the database, and has begun nothing
 
-    again = RegisterStore(tmp_path / DATABASE, 0)
+    again = RegisterStore(Sqlite(tmp_path / DATABASE), 0)
     assert (again.incarnation, again.durable_events()) == (before.incarnation, events)
     complete(tmp_path, NODE, again.incarnation - 1, again.durable_events())
     again.begin()
-    again._connection.close()  # and here: its start counts, and there is nothing left to complete
+    again.engine.close()  # and here: its start counts, and there is nothing left to complete
 
-    last = RegisterStore(tmp_path / DATABASE, 0)
+    last = RegisterStore(Sqlite(tmp_path / DATABASE), 0)
     assert last.incarnation == again.incarnation + 1 and not last.durable_events()
     assert complete(tmp_path, NODE, last.incarnation - 1, last.durable_events()) == 0
-    last._connection.close()
+    last.engine.close()
     traced_last = {
         str(line["path"]): line["generation"] for line in trace_lines(tmp_path, 1) if line["event"] == "Accept"
     }

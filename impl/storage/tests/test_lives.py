@@ -6,17 +6,18 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.storage.lives import INCARNATIONS, next_incarnation
+from impl.storage.sqlite.engine import Sqlite
 from impl.storage.store import RegisterStore
 
 
 def test_an_empty_disk_is_uninitialised_and_a_life_that_it_was_given_outlives_restarts(tmp_path: Path) -> None:
-    store = RegisterStore(tmp_path / "registers.db", 0)
+    store = RegisterStore(Sqlite(tmp_path / "registers.db"), 0)
     assert not store.is_initialised and store.is_lost(7) and (store.life, store.incarnation) == (0, 1)
     store.initialise(3, (5, 7))
     given = (store.life, store.behind, store.incarnation)
     assert store.is_initialised and given == (3, {5, 7}, 2 * INCARNATIONS + 1)
     store.abandon()
-    again = RegisterStore(tmp_path / "registers.db", 0)
+    again = RegisterStore(Sqlite(tmp_path / "registers.db"), 0)
     assert (again.life, again.behind, again.incarnation) == given
     again.abandon()
 

@@ -12,8 +12,9 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from impl.errors import Damaged
-from impl.storage import database, log_end
-from impl.storage.pages import PAGE_BYTES
+from impl.storage.engine import Batch
+from impl.storage.sqlite import database, log_end
+from impl.storage.sqlite.pages import PAGE_BYTES
 from impl.storage.tests.engines import QUICK
 
 COMMITS = 6
@@ -54,12 +55,14 @@ def test_a_log_has_not_rotted_however_often_the_power_fails_during_a_commit(
     database.open_database(file).close()
     for step, (pages, lost) in enumerate(cuts, start=1):
         connection = database.open_database(file)
-        assert database.get_number(connection, "step") == step - 1
-        database.commit(connection, partial(database.set_number, connection, "step", step))
+        assert database.read_state(connection).number("step") == step - 1
+        database.commit(connection, partial(database.write_batch, connection, Batch(numbers={"step": step})))
         durable = log_of(file).read_bytes()
         frames, _ = connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_NOOP)
         digest = f"{step}" * pages * PAGE_BYTES
-        database.commit(connection, partial(database.keep_imported_part, connection, "p", "etag", step, digest))
+        database.commit(
+            connection, partial(database.write_batch, connection, Batch(imported=[("p", "etag", step, digest)]))
+        )
         database.abandon(connection)
         cut_power(log_of(file), durable, frames, lost)
     database.open_database(file).close()
@@ -71,11 +74,11 @@ def logged(directory: Path) -> tuple[bytes, bytes]:
     file = directory / "logged.db"
     connection = database.open_database(file)
     # so that the number of pages is no power of two: if it were, one bit could hide that a frame ends a commit
-    database.keep_imported_part(connection, "p", "etag", 1, "d" * PAGE_BYTES)
+    database.write_batch(connection, Batch(imported=[("p", "etag", 1, "d" * PAGE_BYTES)]))
     connection.close()
     connection = database.open_database(file)
     for step in range(1, COMMITS + 1):
-        database.commit(connection, partial(database.set_number, connection, "step", step))
+        database.commit(connection, partial(database.write_batch, connection, Batch(numbers={"step": step})))
     left = file.read_bytes(), log_of(file).read_bytes()
     connection.close()
     return left
@@ -94,7 +97,7 @@ def steps_left(file: Path, logged: tuple[bytes, bytes], place: int, bit: int) ->
         with pytest.raises(Damaged):  # nor does the next start take what is left for all there was
             database.open_database(file)
         return None
-    found = database.get_number(connection, "step")
+    found = database.read_state(connection).number("step")
     connection.close()
     return found
 

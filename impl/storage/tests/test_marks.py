@@ -3,11 +3,12 @@
 from pathlib import Path
 
 from impl.protocol.marks import MARKS_OF_A_LIFE
+from impl.storage.sqlite.engine import Sqlite
 from impl.storage.store import RegisterStore
 
 
 def test_an_empty_disk_begins_a_later_life_with_a_mark_above_those_of_earlier_ones(tmp_path: Path) -> None:
-    store = RegisterStore(tmp_path / "registers.db", 0)
+    store = RegisterStore(Sqlite(tmp_path / "registers.db"), 0)
     store.initialise(3, ())
     assert store.marks == {1: 2 * MARKS_OF_A_LIFE}
     store.abandon()

@@ -12,8 +12,9 @@ from hypothesis import strategies as st
 
 from impl.errors import ConfigError, DiskFull
 from impl.model import NO_BALLOT, Applied, Ballot, Head, PartRef, Register, slot_of
-from impl.storage import database, lives, migrate, scans
-from impl.storage.rows import row_of
+from impl.storage import lives
+from impl.storage.sqlite import database, migrate, scans
+from impl.storage.sqlite.rows import row_of
 from impl.storage.tests.old import make_old, old_registers, old_rows
 from impl.storage.tests.power import PoweredDisk, Trouble
 
@@ -32,13 +33,14 @@ def schema_of(connection: apsw.Connection) -> list[tuple[object, ...]]:
 def assert_all_there(connection: apsw.Connection, registers: dict[str, Register]) -> None:
     """All that the old database had is in this one."""
     for path, register in registers.items():
-        assert database.read(connection, path) == register
+        assert database.read_all(connection, [path]) == {path: register}
     assert [path for path, _ in scans.scan(connection, "", None, 1000).registers] == sorted(registers)
     deleted = [path for path, register in sorted(registers.items()) if register.is_tombstone]
     assert [path for path, _ in scans.fresh_deletions(connection, "", 1000)] == deleted, "so lists need not read them"
-    assert database.get_number(connection, "incarnation") == 7
-    assert database.get_number(connection, "rounds") == 3000
-    assert (lives.own_life(connection), lives.known_lives(connection)) == (1, {}), "it was started, so it has lived"
+    assert database.read_state(connection).number("incarnation") == 7
+    assert database.read_state(connection).number("rounds") == 3000
+    state = database.read_state(connection)
+    assert (state.number(lives.LIFE), state.lives) == (1, {}), "it was started, so it has lived"
     assert list(database.read_events(connection)) == [(1, b'{"event":"Accept"}'), (2, b'{"event":"Prepare"}')]
 
 
@@ -84,7 +86,7 @@ def test_an_older_database_whose_node_never_started_has_no_life_yet(tmp_path: Pa
     old.execute("DELETE FROM node")
     old.close()
     connection = database.open_database(tmp_path / "registers.db")
-    assert lives.own_life(connection) == 0
+    assert database.read_state(connection).number(lives.LIFE) == 0
 
 
 texts = st.text(st.characters(codec="utf-8", exclude_characters="\0"), max_size=12)
@@ -123,7 +125,7 @@ def test_whatever_an_old_database_held_is_what_the_new_one_holds(
     make_old(directory / "registers.db", rows, is_log_left=is_log_left)
     connection = database.open_database(directory / "registers.db")
     for path, register in held.items():
-        assert database.read(connection, path) == register
+        assert database.read_all(connection, [path]) == {path: register}
     assert [path for path, _ in scans.scan(connection, "", None, 1000).registers] == sorted(held)
     connection.close()
     shutil.rmtree(directory)

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 from impl.errors import Damaged, NotReady, RegisterLost
 from impl.model import Register
-from impl.storage import database, mending, pages
+from impl.storage.sqlite import database, mending, pages
 from impl.storage.store import RegisterStore
 from impl.storage.tests.rig import accepting, opened, preparing
 

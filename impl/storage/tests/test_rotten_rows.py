@@ -16,7 +16,9 @@ from impl.errors import AmberioError, NothingWritten, NotReady, RegisterLost
 from impl.model import Ballot, Register, ReplicaSet
 from impl.protocol.messages import State
 from impl.protocol.rejoining import on_recover, on_rejoin
-from impl.storage import database, rows, scans
+from impl.storage.engine import RottenRows
+from impl.storage.sqlite import database, rows, scans
+from impl.storage.sqlite.rows import PUT
 from impl.storage.steps import Recover
 from impl.storage.store import RegisterStore
 from impl.storage.tests.rig import Remembering, accepting, head, opened, preparing
@@ -52,7 +54,7 @@ def recovering(round: int) -> Recover:
 def test_a_bit_that_flips_anywhere_in_a_row_is_noticed(data: st.DataObject) -> None:
     row = list(rows.row_of("a path", 3, Register(Ballot(9, "n2"), Ballot(8, "n1"), head(2, b"a body"), 1, True)))
     connection = database.open_database(Path(":memory:"))
-    database.write(connection, [tuple(row)], [], 0)
+    connection.executemany(PUT, [tuple(row)])
     column = data.draw(st.sampled_from(COLUMNS))
     ((found,),) = connection.execute(f"SELECT CAST({column} AS BLOB) FROM registers")
     bit = data.draw(st.integers(0, 8 * len(found) - 1))
@@ -62,8 +64,8 @@ def test_a_bit_that_flips_anywhere_in_a_row_is_noticed(data: st.DataObject) -> N
     ((is_as_before,),) = connection.execute(f"SELECT CAST({column} AS BLOB) = ? FROM registers", (found,))
     if is_as_before:
         return  # SQLite reads the same number from it
-    with pytest.raises(rows.RottenRows):
-        database.read(connection, "a path")
+    with pytest.raises(RottenRows):
+        database.read_all(connection, ["a path"])
 
 
 @given(st.integers(0, 9), st.integers(1, 12), st.integers(1, 2000))
@@ -72,10 +74,10 @@ def test_a_page_of_a_list_never_leaves_out_a_row_that_has_rotted(rotten: int, li
     connection = database.open_database(Path(":memory:"))
     for path in paths:
         row = rows.row_of(path, 0, Register(Ballot(9, "n2"), Ballot(8, "n1"), head(2, b"a body")))
-        database.write(connection, [row], [], 0)
+        connection.executemany(PUT, [row])
     connection.execute("UPDATE registers SET checksum = x'00' WHERE path = ?", (paths[rotten],))
     page = None
-    with suppress(rows.RottenRows):
+    with suppress(RottenRows):
         page = scans.scan(connection, "", None, limit, bytes_max=bytes_max)
     assert page is None or [path for path, _ in page.registers] == paths[: min(len(page.registers), rotten)]
 

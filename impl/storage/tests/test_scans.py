@@ -10,8 +10,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from impl.model import Ballot, Register, Rows, Version
-from impl.storage import database, scans
-from impl.storage.rows import row_of
+from impl.storage.sqlite import database, scans
+from impl.storage.sqlite.rows import PUT, row_of
 from impl.storage.tests.rig import head
 
 AT: Final = Ballot(3, "n1")
@@ -31,7 +31,7 @@ def filled(kinds: list[tuple[str, bool]]) -> apsw.Connection:
     connection = database.open_database(Path(":memory:"))
     paths = [f"{at:05}" for at in range(len(kinds))]
     rows = [row_of(path, 1, Register(AT, AT, HEADS[kind])) for path, (kind, _) in zip(paths, kinds, strict=True)]
-    database.write(connection, rows, [], 0)
+    connection.executemany(PUT, rows)
     agreed = [(path, AT) for path, (_, is_agreed) in zip(paths, kinds, strict=True) if is_agreed]
     scans.agree_on_deletions(connection, agreed)
     return connection
@@ -68,7 +68,7 @@ def test_the_pages_of_a_scan_have_each_row_that_a_list_needs_once(
 def test_a_list_has_older_versions_only_if_it_asks_for_them(versions: int, with_older: bool) -> None:
     versioned = msgspec.structs.replace(OBJECT, version=3, older=OLDER * versions, is_imported=True)
     connection = database.open_database(Path(":memory:"))
-    database.write(connection, [row_of("a", 1, Register(AT, AT, versioned))], [], 0)
+    connection.executemany(PUT, [row_of("a", 1, Register(AT, AT, versioned))])
     ((_, register),) = scans.scan(connection, "", None, 1, with_older, with_tombstones=False).registers
     assert register.head == (versioned if with_older else msgspec.structs.replace(versioned, older=()))
 

@@ -13,7 +13,6 @@ from itertools import product
 from pathlib import Path
 from typing import Final
 
-import apsw
 import msgspec
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
@@ -32,6 +31,7 @@ from impl.model import Register
 from impl.protocol.tests.refuting import walk
 from impl.storage.layout import Layout
 from impl.storage.parts import PartStore
+from impl.storage.sqlite.engine import Sqlite
 from impl.storage.store import RegisterStore
 from impl.storage.tests.bursts import PATHS, SLOTS, STEPS, Burst, PoweredTracer, Step
 from impl.storage.tests.kept import KeptParts, KeptRegisters
@@ -89,7 +89,7 @@ class StorageMachine(RuleBasedStateMachine):
         self.run_into_trouble(trouble, asked, after_writes, seed, None, stalls=False)
 
     def teardown(self) -> None:
-        with suppress(apsw.IOError):
+        with suppress(InternalError):
             if self.is_open:
                 self.runner.run(self.close())
         self.runner.close()
@@ -223,7 +223,7 @@ class StorageMachine(RuleBasedStateMachine):
         refused = self.settle(burst)
         assert all(isinstance(error, InternalError | DiskFailed) for error in refused)
         assert self.store.failed.is_set() or not refused, "who cannot know what is durable stops"
-        with suppress(apsw.IOError):  # APSW passes on what its VFS said while SQLite copied the log back at last
+        with suppress(InternalError):  # APSW passes on what its VFS said while SQLite copied the log back at last
             self.runner.run(self.close())
         self.disk.start_again()
         emitted, traced = self.tracer.durable, self.traced
@@ -242,7 +242,7 @@ class StorageMachine(RuleBasedStateMachine):
         """`is_known` is what it will find there."""
         file = self.directory / "registers.db"
         try:
-            self.store = RegisterStore(file, self.cache_bytes, log_pages_max=self.log_pages_max)
+            self.store = RegisterStore(Sqlite(file, log_pages_max=self.log_pages_max), self.cache_bytes)
         except ConfigError as error:
             raise AssertionError("what is left is a database") from error
         assert self.store.incarnation == self.incarnation + 1, "each start counts"

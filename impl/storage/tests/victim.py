@@ -19,6 +19,7 @@ from impl.model import NO_BALLOT, Ballot
 from impl.protocol import events
 from impl.protocol.acceptor import on_accept
 from impl.protocol.messages import Accept
+from impl.storage.sqlite.engine import Sqlite
 from impl.storage.steps import Committed, Job
 from impl.storage.store import RegisterStore
 from impl.storage.tests.rig import head
@@ -31,7 +32,7 @@ FLUSH_EVERY = 7
 
 
 async def serve(directory: Path, commits: int) -> None:
-    store = Dying(directory / DATABASE, 10_000)
+    store = Dying(Sqlite(directory / DATABASE), 10_000)
     store.commits_left = commits
     complete(directory, NODE, store.incarnation - 1, store.durable_events())
     store.begin()

@@ -18,7 +18,9 @@ from typing import Final
 
 from impl.model import NULL_VERSION, PART_BYTES, SYSTEM_START, UPLOAD_PARTS_START, UPLOADS_START, Ballot, Head, slot_of
 from impl.protocol.placement import Table
-from impl.storage import database, scans
+from impl.storage.sqlite import database, scans
+from impl.storage.sqlite.engine import SqliteView
+from impl.storage.walks import check_page
 from tracegen.backend.sim.disks import SimDisks
 from tracegen.backend.sim.small_limits import PIECE_BYTES
 from tracegen.backend.sim.vfs import SimDisk
@@ -77,7 +79,7 @@ def rotten_rows(databases: Databases) -> list[str]:
     for node, files in databases.items():
         for file, vfs in files:
             connection = database.open_database(file, vfs=vfs)
-            found = database.check_page(connection, "", PATHS_MAX).rotten
+            found = check_page(SqliteView(connection), "", PATHS_MAX).rotten
             connection.close()
             problems += [
                 f"the row of {row.path} on {node} has rotted, and was never recovered"

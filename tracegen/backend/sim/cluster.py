@@ -16,8 +16,8 @@ import msgspec
 from impl.cluster.secret import Secret
 from impl.config.settings import NodeSettings
 from impl.model import INLINE_BODY_BYTES_MAX
-from impl.storage.database import copy_back, open_database
 from impl.storage.layout import Layout
+from impl.storage.sqlite.database import copy_back, open_database
 from tracegen.archive.face import Existing
 from tracegen.archive.shape import KEY_PREFIX, NO_ARCHIVE, ArchiveShape
 from tracegen.backend.face import Crossing, NodeState

@@ -20,6 +20,7 @@ from impl.protocol.change import Change, Condition, apply
 from impl.protocol.events import Operation
 from impl.protocol.messages import Accept, Prepare, State
 from impl.protocol.proposer import ReadTally, Tally, may_claim, propose
+from impl.storage.sqlite.engine import Sqlite
 from impl.storage.steps import Committed
 from impl.storage.store import RegisterStore
 from impl.trace import NoTrace
@@ -112,7 +113,7 @@ class _Walk:
         self._reports: dict[int, dict[tuple[str, Ballot], State]] = {}
 
     def _open(self, node: str) -> RegisterStore:
-        store = RegisterStore(self._root / node, 64 * 1024, vfs=self._disks[node].vfs)
+        store = RegisterStore(Sqlite(self._root / node, vfs=self._disks[node].vfs), 64 * 1024)
         store.start(asyncio.get_running_loop(), NoTrace())
         return store
 

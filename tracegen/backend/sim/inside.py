@@ -12,12 +12,13 @@ import apsw
 
 from impl.background import BackgroundTask
 from impl.cluster.marks import Marks
+from impl.errors import InternalError
 from impl.model import UPLOAD_PARTS_START, Register
 from impl.node.life.running import Running
-from impl.storage import database
 from impl.storage.digests import counted
 from impl.storage.disks import Disks
-from impl.storage.rows import RottenRows
+from impl.storage.engine import RottenRows
+from impl.storage.sqlite.engine import Sqlite
 from impl.storage.store import RegisterStore
 from impl.storage.uses import Part
 
@@ -116,13 +117,12 @@ class Inside:
     def copies(self) -> Iterator[Copy]:
         """All that it keeps twice. The two are equal unless a commit is under way, or a row has rotted."""
         backlog = self._store.backlog
-        waiting = zip(*(database.waiting(store._connection) for store in self._all), strict=True)
+        waiting = zip(*(store.engine.waiting() for store in self._all), strict=True)
         yield Copy("backlog", (backlog.registers, backlog.size_bytes, backlog.set_aside), tuple(map(sum, waiting)))
         for store in self._all:
-            connection = store._connection
             digests = {slot: digest for slot, digest in store.digests._digests.items() if digest}
-            yield Copy(f"slot digests of disk {store.disk}", digests, counted(database.accepted(connection)))
-            yield Copy(f"floors of disk {store.disk}", store._floors, dict(database.floors(connection)))
+            yield Copy(f"slot digests of disk {store.disk}", digests, counted(store.engine.accepted()))
+            yield Copy(f"floors of disk {store.disk}", store._floors, store.engine.state().floors)
         for path, _, register in self.rows:
             if (cached := self.cached(path)) is not None:
                 yield Copy(f"register of {path}", cached, register)
@@ -141,15 +141,16 @@ class Inside:
 def _rows(store: RegisterStore, slot: int | None = None) -> list[Row]:
     if store.is_failed:
         return []
+    assert isinstance(store.engine, Sqlite)
     query = "SELECT path, slot FROM registers WHERE ?1 IS NULL OR slot = ?1 ORDER BY path"
     try:
-        return [Row(path, at, _read(store, path)) for path, at in list(store._connection.execute(query, (slot,)))]
-    except apsw.Error:
+        return [Row(path, at, _read(store, path)) for path, at in list(store.engine.connection.execute(query, (slot,)))]
+    except (apsw.Error, InternalError):
         return []
 
 
 def _read(store: RegisterStore, path: str) -> Register | None:
     try:
-        return database.read(store._connection, path)
+        return store.engine.read_all([path]).get(path)
     except RottenRows:
         return None

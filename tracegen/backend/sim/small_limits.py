@@ -72,12 +72,12 @@ SMALL: Final[Mapping[str, Mapping[str, tuple[int, ...]]]] = {
     "impl.node.upkeep.tombstone_collector": {"PAGE": _PAGE, "COLLECTS_AT_ONCE_MAX": _AT_ONCE, "WATCHED_MAX": (8,)},
     "impl.storage.blocks": {"BLOCK_BYTES": (1000,), "PARTS_MAX": _PAGE},
     "impl.storage.commits": {"GROUP_JOBS_MAX": _AT_ONCE, "QUEUE_JOBS_MAX": (12,)},
-    "impl.storage.database": {"PROMISED_BLOCK": (1, 8)},
-    "impl.storage.entries": {"HEAD_BYTES_MAX": (400,)},
+    "impl.storage.sqlite.entries": {"HEAD_BYTES_MAX": (400,)},
     "impl.storage.registers": {"READS_MAX": (20,)},  # above REJOINS_AT_ONCE_MAX, or a node refuses its own recovery
-    "impl.storage.rows": {"LONG_HEAD_BYTES": (200,)},
-    "impl.storage.scans": {"DELETIONS_MAX": _PAGE, "SCAN_BYTES_MAX": (4 * SHORT_SCAN_BYTES,)},
+    "impl.storage.sqlite.rows": {"LONG_HEAD_BYTES": (200,)},
+    "impl.storage.listing": {"DELETIONS_MAX": _PAGE, "SCAN_BYTES_MAX": (4 * SHORT_SCAN_BYTES,)},
     "impl.storage.uses": {"RECENT_MAX": _PAGE, "UNUSED_MAX": (8,)},
+    "impl.storage.workers": {"PROMISED_BLOCK": (1, 8)},
     "impl.trace": {"BUFFER_BYTES_MAX": (1000,)},
 }
 """module -> constant -> the values that it may get."""

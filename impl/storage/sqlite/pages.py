@@ -8,9 +8,8 @@ checksums, which SQLite verifies when it finds a log at a start: see `log_end.py
 The extension makes itself the default VFS of this process. A simulated disk has its own VFS, with its own checks.
 """
 
-from collections.abc import Callable
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import apsw
 import apsw.sqlite_extra
@@ -25,7 +24,6 @@ _DAMAGE: Final = (apsw.SQLITE_IOERR_DATA, apsw.SQLITE_IOERR_CORRUPTFS)
 """SQLite's codes for a wrong checksum, and for EIO while reading."""
 _UNREADABLE: Final = b"\xff" * PAGE_BYTES
 """What replaces an unreadable page. Its checksum is wrong, whereas that of a page of zeros would be right."""
-Answer = TypeVar("Answer")
 
 
 def _register() -> None:
@@ -90,17 +88,6 @@ def make_readable(file: Path, vfs: str | None) -> None:
                 opened.xWrite(_UNREADABLE, offset)
     finally:
         opened.xClose()
-
-
-def unless_rotten(ask: Callable[[], Answer], mend: Callable[[], object]) -> Answer:
-    """Return the result of `ask`. If it needs a rotten page, call `mend` and try once more."""
-    try:
-        return ask()
-    except apsw.Error as error:
-        if not is_damage(error):
-            raise
-    mend()
-    return ask()
 
 
 def is_damage(error: BaseException | None) -> bool:

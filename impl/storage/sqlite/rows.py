@@ -13,6 +13,8 @@ import msgspec
 import xxhash
 
 from impl.model import Ballot, Head, Register, SetAside
+from impl.storage.engine import RottenRow, RottenRows
+from impl.storage.listing import without_body
 
 Row = tuple[Any, ...]
 """The columns of a register in the order of the table (migrate.py)."""
@@ -65,27 +67,6 @@ decode_set_aside = msgspec.msgpack.Decoder(SetAside).decode
 _hash: Final = xxhash.xxh3_64_digest
 
 
-class RottenRow(msgspec.Struct, frozen=True):
-    """A row that has changed since it was written. Its contents may be wrong, and only serve to correct the totals.
-
-    `is_path_right` is False if this path was never written here, so that the original path is unknown.
-    """
-
-    path: str
-    is_path_right: bool
-    accepted: Ballot
-    unshipped_bytes: int | None
-    is_set_aside: bool
-
-
-class RottenRows(Exception):
-    """Rows that were read have rotted."""
-
-    def __init__(self, rows: Sequence[RottenRow]) -> None:
-        super().__init__(f"{len(rows)} rows have rotted, among them that of {rows[0].path!r}")
-        self.rows = tuple(rows)
-
-
 def row_of(path: str, slot: int, register: Register, is_tiered: bool = False) -> Row:
     """A register as a row, with the body in its own column. It waits to be shipped if its path goes to the archive."""
     head, promised, accepted = register.head, register.promised, register.accepted
@@ -126,26 +107,6 @@ def entry_checksum(path: str, accepted: Ballot, head: bytes | None) -> bytes:
 
 def _checksum(*columns: object) -> bytes:
     return _hash(_encode(columns))
-
-
-def without_body(head: Head) -> Head:
-    """The head without its inline body."""
-    return Head(
-        head.generation,
-        head.deleted,
-        head.etag,
-        head.size_bytes,
-        head.content_type,
-        head.updated_at_ms,
-        None,
-        head.parts,
-        head.recent,
-        head.attributes,
-        head.version,
-        head.marker,
-        head.older,
-        head.is_imported,
-    )
 
 
 def _current(encoded: bytes) -> Head:

@@ -21,7 +21,7 @@ import apsw
 import structlog
 
 from impl.errors import ConfigError, DiskFull
-from impl.storage import mending, rows
+from impl.storage.sqlite import mending, rows
 
 Step = Callable[[apsw.Connection], None]
 
@@ -89,7 +89,7 @@ CREATE TABLE registers (
     archived INTEGER NOT NULL, is_settled INTEGER NOT NULL,
     unshipped_since_ms INTEGER, unshipped_bytes INTEGER, -- NULL: there is nothing to ship
     set_aside BLOB, tombstone INTEGER NOT NULL,
-    path_checksum BLOB NOT NULL, checksum BLOB NOT NULL, body_checksum BLOB, -- impl/storage/rows.py
+    path_checksum BLOB NOT NULL, checksum BLOB NOT NULL, body_checksum BLOB, -- impl/storage/sqlite/rows.py
     head BLOB, body BLOB
 ) WITHOUT ROWID;
 """
@@ -102,7 +102,7 @@ CREATE INDEX set_aside ON registers (path) WHERE set_aside IS NOT NULL;
 CREATE INDEX listed ON registers (path) WHERE tombstone < 2;
 CREATE INDEX fresh_tombstones ON registers (path, accepted_round, accepted_node) WHERE tombstone = 1;
 """
-# `deletion`: see impl/storage/rows.py. Lists have an index for each kind of row; `objects`, `fresh_deletions` and
+# `deletion`: see rows.py. Lists have an index for each kind of row; `objects`, `fresh_deletions` and
 # `agreed` name every path, and need no table to do so (mending.py).
 _LISTS: Final = """
 CREATE INDEX objects ON registers (path, deletion) WHERE deletion = 0;

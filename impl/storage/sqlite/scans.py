@@ -4,24 +4,18 @@ A bucket may have many more deleted paths than objects, so lists read objects th
 that are known to be on a write quorum are skipped; for the others there is only the ballot. Blocking; for threads only.
 """
 
-from bisect import bisect_right
 from collections.abc import Iterable, Sequence
-from itertools import chain
-from operator import itemgetter
 from typing import Final
 
 import apsw
 import msgspec
 
 from impl.model import Ballot, Register, Rows
-from impl.storage import entries
-from impl.storage.rows import AGREED, MARKER, TOMBSTONE, WITHOUT_BODY, RottenRow, RottenRows, unbodied
+from impl.storage.engine import RottenRow, RottenRows
+from impl.storage.listing import DELETIONS_MAX, SCAN_BYTES_MAX, accepted_nothing, merged, without_older
+from impl.storage.sqlite import entries
+from impl.storage.sqlite.rows import AGREED, MARKER, TOMBSTONE, WITHOUT_BODY, unbodied
 
-SCAN_BYTES_MAX: Final = 8 * 1024 * 1024
-"""The most bytes of encoded heads that one scan returns."""
-DELETIONS_MAX: Final = 10_000
-"""The most deletions in one scan that are not known to be on a write quorum; so many exist only after an outage."""
-_PATH: Final = itemgetter(0)
 _FRESH: Final = f"{TOMBSTONE}, {MARKER}"
 
 
@@ -80,14 +74,8 @@ def _objects(connection: apsw.Connection, bounds: _Bounds, with_heads: bool) -> 
     if found is None:
         return _rows(connection, bounds, "INDEXED BY objects", "deletion = 0")
     if not bounds.with_older and any(register.head and register.head.older for _, register in found):
-        found = [(path, _without_older(register)) for path, register in found]
+        found = [(path, without_older(register)) for path, register in found]
     return Rows(found, len(found) >= bounds.limit)
-
-
-def _without_older(register: Register) -> Register:
-    if register.head is None or not register.head.older:
-        return register
-    return msgspec.structs.replace(register, head=msgspec.structs.replace(register.head, older=()))
 
 
 def _rows(connection: apsw.Connection, bounds: _Bounds, index: str = "", only: str = "TRUE") -> Rows:
@@ -105,7 +93,7 @@ def _rows(connection: apsw.Connection, bounds: _Bounds, index: str = "", only: s
         except RottenRows as error:
             rotten.extend(error.rows)
             continue
-        found.append((path, register if bounds.with_older else _without_older(register)))
+        found.append((path, register if bounds.with_older else without_older(register)))
         size_bytes += len(row[4] or b"")
         if is_full := size_bytes >= bounds.bytes_max or len(found) >= bounds.limit:
             break
@@ -127,29 +115,6 @@ def _deletions(connection: apsw.Connection, bounds: _Bounds, until: str | None, 
     )
     found = [(path, Ballot(number, node)) for path, number, node in rows]
     return Rows([], len(found) >= DELETIONS_MAX, found)
-
-
-def merged(pages: Sequence[Rows], limit: int) -> Rows:
-    """Merge pages of one range: the first `limit` registers, and the deletions up to there.
-
-    The result ends where the first incomplete page ends, as nothing is known beyond.
-    """
-    ends = [page.end for page in pages if page.has_more]
-    as_of = tuple(commit for page in pages for commit in page.as_of)
-    registers = sorted(chain.from_iterable(page.registers for page in pages), key=_PATH)
-    deletions = sorted((row for page in pages for row in page.deletions), key=lambda row: row[0])
-    if len(registers) > limit:
-        registers = registers[:limit]
-        ends.append(registers[-1][0])
-    if not ends:
-        return Rows(registers, has_more=False, deletions=deletions, as_of=as_of)
-    until = min(ends)
-    return Rows(
-        registers[: bisect_right(registers, until, key=_PATH)],
-        has_more=True,
-        deletions=[row for row in deletions if row[0] <= until],
-        as_of=as_of,
-    )
 
 
 def at(connection: apsw.Connection, paths: Sequence[str], bytes_max: int = SCAN_BYTES_MAX) -> Rows:
@@ -176,11 +141,6 @@ def at(connection: apsw.Connection, paths: Sequence[str], bytes_max: int = SCAN_
             found.append(unbodied(row))
             size_bytes += len(row[4] or b"")
     return Rows(found, has_more=False)
-
-
-def accepted_nothing(ballot: Ballot) -> Register:
-    """A deletion reduced to its ballot, for callers that need no more."""
-    return Register(ballot, ballot)
 
 
 def fresh_deletions(connection: apsw.Connection, after: str, limit: int) -> list[tuple[str, Ballot]]:

@@ -9,27 +9,26 @@ bodies are the last column of their row, on overflow pages that lists and digest
 import contextlib
 import shutil
 import time
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
 import apsw
 import msgspec
-import structlog
 
-from impl.errors import AmberioError, ConfigError, Damaged, DiskFull, InternalError, NothingWritten
-from impl.model import NO_BALLOT, VIRGIN, AcceptedPage, Ballot, Head, Register, SetAside, Unshipped, vacant
-from impl.storage import log_end, pages
+from impl.errors import AmberioError, ConfigError, Damaged, DiskFull, InternalError
+from impl.model import NO_BALLOT, AcceptedPage, Ballot, Register, SetAside, Unshipped, vacant
+from impl.storage.engine import Batch, DiskState, Loaded, RottenPages, RottenRow, RottenRows
 from impl.storage.layout import replacement
-from impl.storage.migrate import CHECKED_PAGES, format_of, migrate
-from impl.storage.rows import (
+from impl.storage.membership import Disk
+from impl.storage.sqlite import log_end, pages
+from impl.storage.sqlite.migrate import CHECKED_PAGES, format_of, migrate
+from impl.storage.sqlite.rows import (
     PUT,
     WITHOUT_BODY,
-    RottenRow,
-    RottenRows,
-    Row,
     decode_set_aside,
     each,
+    row_of,
     unbodied,
     whole,
 )
@@ -41,34 +40,6 @@ BUSY_MS: Final = 5000
 START_BYTES: Final = 256 * 1024
 """What SQLite needs to open a database, and a node to record its start."""
 CACHE_KIB: Final = 16 * 1024
-
-log = structlog.get_logger(__name__)
-
-PROMISED: Final = "promised"
-"""The counter that bounds the rounds of all ballots ever promised on this disk. It outlives the rows with the promises.
-"""
-PROMISED_BLOCK: Final = 2**16
-"""The counter is raised by this much at a time, so that few commits write it."""
-
-
-class Checked(msgspec.Struct, frozen=True):
-    """The result of checking some rows: the rotten ones, how many rows and bytes were read, and where to continue."""
-
-    rotten: list[RottenRow]
-    rows: int
-    size_bytes: int
-    next_after: str | None
-
-
-class WithParts(msgspec.Struct, frozen=True):
-    """A page of registers whose heads name parts, each with path and slot, without body; and the rows that have rotted.
-
-    Those may name parts, too. `next_after` is the path to continue after, None at the end.
-    """
-
-    registers: list[tuple[str, int, Register]]
-    rotten: list[RottenRow]
-    next_after: str | None
 
 
 def open_database(
@@ -146,11 +117,6 @@ def _unusable(file: Path, error: apsw.Error) -> AmberioError:
     return ConfigError(f"{file}: cannot be used as a database: {error}; {remedy}")
 
 
-def damaged(file: Path, error: apsw.Error) -> Damaged:
-    """The error for a database that is damaged, so that it is unknown what is missing."""
-    return Damaged(f"{file}: is damaged: {error}; {replacement(file.parent)}")
-
-
 def _has_room(directory: Path) -> bool:
     try:
         return shutil.disk_usage(directory).free >= START_BYTES
@@ -158,18 +124,12 @@ def _has_room(directory: Path) -> bool:
         return True
 
 
-def as_error(error: BaseException) -> AmberioError:
-    """Translate an error of SQLite, or of a thread that uses it, into one of ours.
-
-    Only after an SQLite error other than a full disk is it unknown what was written.
-    """
+def as_error(error: apsw.Error) -> AmberioError:
+    """Translate an error of SQLite into one of an engine's."""
     if isinstance(error, apsw.FullError):
         return DiskFull(f"the disk is full: {error}; nothing was written here")
-    if not isinstance(error, apsw.Error):
-        log.error("the registers' database could not be read or written", error=repr(error), exc_info=error)
-        return NothingWritten(f"unexpected {type(error).__name__}: {error}")
     if pages.is_damage(error):
-        return InternalError(f"the database has rotted, and nobody knows what is missing: {error}")
+        return RottenPages(f"the database has rotted, and nobody knows what is missing: {error}")
     return InternalError(f"the disk failed: {error}")
 
 
@@ -207,51 +167,56 @@ def cut_log(connection: apsw.Connection) -> None:
         connection.set_busy_timeout(BUSY_MS)
 
 
-def write(connection: apsw.Connection, rows: list[Row], events: list[tuple[int, bytes]], prune: int) -> None:
-    """Write rows and events, and delete the events up to number `prune`; within the caller's transaction.
-
-    The last event stays until there is a newer one, for `last_event`.
-    """
-    connection.executemany(PUT, rows)
-    if events:
+def write_batch(connection: apsw.Connection, batch: Batch) -> None:
+    """Write all of a batch but its agreed deletions (scans.py); within the caller's transaction."""
+    if batch.puts:
+        connection.executemany(PUT, [row_of(put.path, put.slot, put.register, put.is_tiered) for put in batch.puts])
+    if batch.gone:
+        connection.executemany("DELETE FROM registers WHERE path = ?", [(path,) for path in batch.gone])
+    if batch.prune:
+        connection.execute("DELETE FROM events WHERE number <= ?", (batch.prune,))
+    if batch.events:
         # one row for the group: its numbers are consecutive, and the JSON has no line breaks
-        lines = b"\n".join(event for _, event in events)
-        connection.execute("INSERT INTO events VALUES (?, ?)", (events[-1][0], lines))
-        connection.execute("DELETE FROM events WHERE number <= ?", (prune,))
+        lines = b"\n".join(event for _, event in batch.events)
+        connection.execute("INSERT INTO events VALUES (?, ?)", (batch.events[-1][0], lines))
+    for row in batch.imported:
+        connection.execute("INSERT OR REPLACE INTO imported VALUES (?, ?, ?, ?)", row)
+    _write_state(connection, batch)
 
 
-def forget(connection: apsw.Connection, paths: Iterable[str], left: Iterable[tuple[int, Register]]) -> None:
-    """Delete the rows of these paths, and raise the floors of their slots; within the caller's transaction.
+def _write_state(connection: apsw.Connection, batch: Batch) -> None:
+    for key, value in batch.numbers.items():
+        if value is None:
+            connection.execute("DELETE FROM node WHERE key = ?", (key,))
+        else:
+            connection.execute("INSERT OR REPLACE INTO node VALUES (?, ?)", (key, value))
+    for slot, floor in batch.floors.items():
+        row = slot, floor.promised.round, floor.promised.node, floor.head.generation if floor.head else 0
+        connection.execute("INSERT OR REPLACE INTO floors VALUES (?, ?, ?, ?)", row)
+    if batch.lives is not None:
+        connection.execute("DELETE FROM lives")
+        connection.executemany("INSERT INTO lives VALUES (?, ?)", list(batch.lives.items()))
+    if batch.behind is not None:
+        connection.execute("DELETE FROM behind")
+        connection.executemany("INSERT INTO behind VALUES (?)", [(slot,) for slot in sorted(batch.behind)])
+    if batch.disks is not None:
+        connection.execute("DELETE FROM disks")
+        connection.executemany("INSERT INTO disks VALUES (?, ?, ?, ?)", list(map(msgspec.structs.astuple, batch.disks)))
 
-    Both in one transaction, so that a promise is never missing from the disk.
-    """
-    connection.executemany("DELETE FROM registers WHERE path = ?", [(path,) for path in paths])
-    for slot, register in left:
-        raise_floor(connection, slot, register)
 
-
-def raise_floor(connection: apsw.Connection, slot: int, left: Register) -> None:
-    """Raise the floor of a slot to cover a path that was forgotten there; within the caller's transaction."""
-    floor = next((floor for _, floor in floors(connection, slot)), VIRGIN)
-    raised = raised_floor(floor, left)
-    generation = raised.head.generation if raised.head else 0
-    connection.execute(
-        "INSERT OR REPLACE INTO floors VALUES (?, ?, ?, ?)",
-        (slot, raised.promised.round, raised.promised.node, generation),
+def read_state(connection: apsw.Connection) -> DiskState:
+    """The contents of the small tables."""
+    disks = connection.execute("SELECT disk, node, weight, life FROM disks ORDER BY disk").fetchall()
+    return DiskState(
+        numbers={key: value for key, value in connection.execute("SELECT key, value FROM node")},
+        floors={
+            slot: Register(Ballot(number, node), NO_BALLOT, vacant(generation))
+            for slot, number, node, generation in connection.execute("SELECT * FROM floors")
+        },
+        lives={node: life for node, life in connection.execute("SELECT node, life FROM lives ORDER BY node")},
+        behind=frozenset(slot for (slot,) in connection.execute("SELECT slot FROM behind")),
+        disks=msgspec.convert(disks, tuple[Disk, ...]),
     )
-
-
-def raised_floor(floor: Register, left: Register) -> Register:
-    """The floor of a slot after forgetting a path: the higher promise, and the higher generation."""
-    generations = [register.head.generation for register in (floor, left) if register.head is not None]
-    return Register(max(floor.promised, left.promised), NO_BALLOT, vacant(max(generations, default=0)))
-
-
-def floors(connection: apsw.Connection, slot: int | None = None) -> Iterator[tuple[int, Register]]:
-    """The floor of each slot that has one, or of one slot: what is known of a path that has no row there."""
-    where = "" if slot is None else f" WHERE slot = {slot}"
-    for found, number, node, generation in connection.execute(f"SELECT * FROM floors{where}"):
-        yield found, Register(Ballot(number, node), NO_BALLOT, vacant(generation))
 
 
 def read_events(connection: apsw.Connection) -> Iterator[tuple[int, bytes]]:
@@ -267,13 +232,7 @@ def last_event(connection: apsw.Connection) -> int:
     return int(number or 0)
 
 
-def read(connection: apsw.Connection, path: str) -> Register | None:
-    """The register of a path, None if there is no row; raises RottenRows."""
-    row = connection.execute(f"SELECT {WITHOUT_BODY}, body FROM registers WHERE path = ?", (path,)).fetchone()
-    return None if row is None else whole(row)[1]
-
-
-def read_all(connection: apsw.Connection, paths: list[str]) -> dict[str, Register]:
+def read_all(connection: apsw.Connection, paths: Sequence[str]) -> dict[str, Register]:
     """The registers of those paths that have a row; raises RottenRows."""
     query = f"SELECT {WITHOUT_BODY}, body FROM registers WHERE path IN ({', '.join('?' * len(paths))})"
     return dict(map(whole, connection.execute(query, paths).fetchall()))
@@ -292,21 +251,6 @@ def accepted_page(connection: apsw.Connection, slots: Collection[int], after: st
     rows = list(connection.execute(f"{_ACCEPTED} WHERE path > ? ORDER BY path LIMIT ?", (after or "", limit)))
     ballots = [(path, Ballot(number, node)) for path, slot, number, node in rows if slot in wanted and node]
     return AcceptedPage(ballots, rows[-1][0] if len(rows) == limit else None)
-
-
-def known_page(
-    connection: apsw.Connection, slots: Collection[int], after: str | None, limit: int
-) -> tuple[list[str], str | None]:
-    """The paths in these slots that have a row, among the next `limit` registers of all slots; and where to continue.
-
-    Raises RottenRows, as the caller takes a path that is left out for one that never existed.
-    """
-    wanted = frozenset(slots)
-    rows = connection.execute(
-        f"SELECT {WITHOUT_BODY} FROM registers WHERE path > ? ORDER BY path LIMIT ?", (after or "", limit)
-    )
-    found = list(each(rows, lambda row: (unbodied(row)[0], row[6])))
-    return [path for path, slot in found if slot in wanted], found[-1][0] if len(found) == limit else None
 
 
 def unshipped(connection: apsw.Connection, after: tuple[int, str], limit: int) -> list[Unshipped]:
@@ -360,66 +304,23 @@ def imported_part(connection: apsw.Connection, path: str, etag: str, part: int) 
     return None if row is None else str(row[0])
 
 
-def keep_imported_part(connection: apsw.Connection, path: str, etag: str, part: int, digest: str) -> None:
-    """Store the digest of a part of an imported body."""
-    connection.execute("INSERT OR REPLACE INTO imported VALUES (?, ?, ?, ?)", (path, etag, part, digest))
-
-
-def registers_with_parts(connection: apsw.Connection, after: str, limit: int) -> WithParts:
-    """Among the next `limit` registers after a path, those whose head names parts."""
-    rows = connection.execute(
-        f"SELECT {WITHOUT_BODY} FROM registers WHERE path > ? ORDER BY path LIMIT ?", (after, limit)
-    )
-    found: list[tuple[str, int, Register]] = []
-    rotten: list[RottenRow] = []
-    last, count = b"", 0
+def page(connection: apsw.Connection, after: str, limit: int, *, with_bodies: bool) -> list[Loaded | RottenRow]:
+    """The next `limit` rows after a path, each verified as far as it is read."""
+    columns, load = (f"{WITHOUT_BODY}, body", whole) if with_bodies else (WITHOUT_BODY, unbodied)
+    rows = connection.execute(f"SELECT {columns} FROM registers WHERE path > ? ORDER BY path LIMIT ?", (after, limit))
+    found: list[Loaded | RottenRow] = []
     for row in rows:
-        last, count = row[0], count + 1
         try:
-            path, register = unbodied(row)
+            path, register = load(row)
         except RottenRows as error:
-            rotten.extend(error.rows)
-            continue
-        if register.head is not None and _names_parts(register.head):
-            found.append((path, row[6], register))
-    return WithParts(found, rotten, last.decode(errors="replace") if count == limit else None)
-
-
-def _names_parts(head: Head) -> bool:
-    return bool(head.parts) or any(version.parts for version in head.older)
-
-
-def check_page(connection: apsw.Connection, after: str, limit: int) -> Checked:
-    """Verify the checksums of the next `limit` rows after a path."""
-    rows = connection.execute(
-        f"SELECT {WITHOUT_BODY}, body FROM registers WHERE path > ? ORDER BY path LIMIT ?", (after, limit)
-    )
-    rotten: list[RottenRow] = []
-    count = size_bytes = 0
-    path = b""
-    for row in rows:
-        path = row[0]
-        count += 1
-        size_bytes += sum(len(column) for column in row if isinstance(column, bytes))
-        try:
-            whole(row)
-        except RottenRows as error:
-            rotten.extend(error.rows)
-    return Checked(rotten, count, size_bytes, path.decode(errors="replace") if count == limit else None)
+            found += error.rows
+        else:
+            size_bytes = sum(len(column) for column in row if isinstance(column, bytes))
+            found.append(Loaded(path, row[6], register, size_bytes))
+    return found
 
 
 def of_slot(connection: apsw.Connection, slot: int) -> Iterator[tuple[str, Register]]:
     """The registers of one slot, without bodies, in byte order of their paths; raises RottenRows."""
     rows = connection.execute(f"SELECT {WITHOUT_BODY} FROM registers WHERE slot = ? ORDER BY path", (slot,))
     return each(rows, unbodied)
-
-
-def get_number(connection: apsw.Connection, key: str) -> int:
-    """A counter of the node; 0 if it was never set."""
-    for (value,) in connection.execute("SELECT value FROM node WHERE key = ?", (key,)):
-        return int(value)
-    return 0
-
-
-def set_number(connection: apsw.Connection, key: str, value: int) -> None:
-    connection.execute("INSERT OR REPLACE INTO node VALUES (?, ?)", (key, value))

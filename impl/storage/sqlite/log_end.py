@@ -15,7 +15,7 @@ from typing import Final
 
 import apsw
 
-from impl.storage.pages import PAGE_BYTES
+from impl.storage.sqlite.pages import PAGE_BYTES
 
 HEADER_BYTES: Final = 32
 """The header of the log. It is within one sector, so a power cut leaves the old one or the new one."""

@@ -16,8 +16,8 @@ from typing import Any, Final
 import apsw
 
 from impl.model import slot_of
-from impl.storage import pages
-from impl.storage.rows import lost_row
+from impl.storage.sqlite import pages
+from impl.storage.sqlite.rows import lost_row
 
 REGISTERS: Final = "registers"
 IMPORTED: Final = "imported"

@@ -1,0 +1,261 @@
+"""What an engine is: the part of a disk's store that keeps bytes, and knows no rules.
+
+Group commit, the cache, the numbering of events, floors, lives and marks are above this interface, once for all
+engines. They hand an engine each transaction as a `Batch` of plain values.
+
+There are two ways to write one. `keyvalue.py` makes an engine of any atomic, durable map from text to bytes; `memory`
+and `files` are such maps. An engine that answers queries from indexes of its own implements `Engine`, as `sqlite` does.
+
+All methods block. Unless stated otherwise they raise only these:
+
+| error | meaning | what the store does |
+|---|---|---|
+| DiskFull | nothing was written | frees space and tries again, or refuses the steps |
+| RottenRows | these registers have changed since they were written | recovers them from other replicas |
+| RottenPages | the engine's own structures have rotted | calls `repair`, and tries once more |
+| InternalError | the disk failed; after a write, what it holds is unknown | after a commit, takes it out of service |
+"""
+
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Protocol, TypeVar
+
+import msgspec
+import structlog
+
+from impl.errors import AmberioError, InternalError, NothingWritten
+from impl.model import AcceptedPage, Ballot, Register, Rows, SetAside, Unshipped
+from impl.storage.membership import Disk
+
+Answer = TypeVar("Answer")
+Waiting = tuple[int, int, int]
+"""The number of registers that wait to be shipped, their size in bytes, and the number of those set aside."""
+
+log = structlog.get_logger(__name__)
+
+
+class Put(msgspec.Struct, frozen=True, gc=False):
+    """A register to store. `is_tiered` is the argument of `Register.waits_for_archive` for its path."""
+
+    path: str
+    slot: int
+    register: Register
+    is_tiered: bool = False
+
+
+class Batch(msgspec.Struct, frozen=True, kw_only=True):
+    """One transaction."""
+
+    puts: Sequence[Put] = ()
+    """A deletion that is agreed on stays so while its accepted ballot is the same."""
+    gone: Sequence[str] = ()
+    """Paths whose registers are removed; none of them is in `puts`."""
+    agreed: Sequence[tuple[str, Ballot]] = ()
+    """Deletions that are on a write quorum. Those that are not accepted here at this ballot are ignored."""
+    imported: Sequence[tuple[str, str, int, str]] = ()
+    """Path, etag, number and digest of parts of imported bodies."""
+    events: Sequence[tuple[int, bytes]] = ()
+    """Trace events with consecutive numbers, each a line of JSON."""
+    prune: int = 0
+    """Remove the events of each earlier batch whose last number is at most this."""
+    numbers: Mapping[str, int | None] = {}
+    """Counters to set; None removes one."""
+    floors: Mapping[int, Register] = {}
+    """Floors to set, by slot."""
+    lives: Mapping[str, int] | None = None
+    """This and the following replace their part of `DiskState` as a whole, unless they are None."""
+    behind: frozenset[int] | None = None
+    disks: tuple[Disk, ...] | None = None
+
+
+class DiskState(msgspec.Struct, frozen=True):
+    """The little that a disk records besides registers and events. It is read once, and then kept in memory."""
+
+    numbers: Mapping[str, int] = {}
+    floors: Mapping[int, Register] = {}
+    lives: Mapping[str, int] = {}
+    behind: frozenset[int] = frozenset()
+    disks: tuple[Disk, ...] = ()
+
+    def number(self, key: str) -> int:
+        """A counter; 0 if it was never set."""
+        return self.numbers.get(key, 0)
+
+    def after(self, batch: Batch) -> "DiskState":
+        """The state once this batch is committed."""
+        numbers = self.numbers
+        if batch.numbers:
+            numbers = {key: value for key, value in {**numbers, **batch.numbers}.items() if value is not None}
+        return DiskState(
+            numbers,
+            {**self.floors, **batch.floors} if batch.floors else self.floors,
+            self.lives if batch.lives is None else batch.lives,
+            self.behind if batch.behind is None else batch.behind,
+            self.disks if batch.disks is None else batch.disks,
+        )
+
+
+class Scan(msgspec.Struct, frozen=True):
+    """The arguments of `face.Lists.scan`, and what bounds its answer.
+
+    The answer ends early when its encoded heads reach `bytes_max`. With `may_skip`, rotten rows are left out.
+    """
+
+    prefix: str
+    after: str | None
+    limit: int
+    with_older: bool
+    with_tombstones: bool
+    with_heads: bool
+    bytes_max: int
+    may_skip: bool
+
+
+class Loaded(msgspec.Struct, frozen=True, gc=False):
+    """A register that was read and verified; `size_bytes` is how much was read for it."""
+
+    path: str
+    slot: int
+    register: Register
+    size_bytes: int
+
+
+class RottenRow(msgspec.Struct, frozen=True):
+    """A row that has changed since it was written. Its contents may be wrong, and only serve to correct the totals.
+
+    `is_path_right` is False if this path was never written here, so that the original path is unknown.
+    """
+
+    path: str
+    is_path_right: bool
+    accepted: Ballot
+    unshipped_bytes: int | None
+    is_set_aside: bool
+
+
+class RottenRows(Exception):
+    """Rows that were read have rotted."""
+
+    def __init__(self, rows: Sequence[RottenRow]) -> None:
+        super().__init__(f"{len(rows)} rows have rotted, among them that of {rows[0].path!r}")
+        self.rows = tuple(rows)
+
+
+class RottenPages(InternalError):
+    """Something other than single rows has rotted; `Engine.repair` may help."""
+
+
+class View(Protocol):
+    """Reads, for one thread. Each call sees all of a commit or nothing of it, and every commit that has returned.
+
+    Paths are in byte order of their UTF-8. Methods without a docstring answer as those of `face.Store` do.
+    """
+
+    def read_all(self, paths: Sequence[str]) -> dict[str, Register]:
+        """The registers of those paths that have one, with bodies."""
+        ...
+
+    def page(self, after: str, limit: int, *, with_bodies: bool) -> list[Loaded | RottenRow]:
+        """The next `limit` rows after a path. Bodies are read and verified only if asked for."""
+        ...
+
+    def of_slot(self, slot: int) -> list[tuple[str, Register]]:
+        """The registers of one slot, without bodies, in order."""
+        ...
+
+    def scan(self, scan: Scan) -> tuple[Rows, int]:
+        """A page for a list, and the number of the last event of the same commit; 0 if no event is stored."""
+        ...
+
+    def accepted(self) -> Iterator[tuple[int, str]]:
+        """For each register that has accepted something, its slot and the text `"{round} {node} {path}"`."""
+        ...
+
+    def waiting(self) -> Waiting: ...
+    def at(self, paths: Sequence[str]) -> Rows: ...
+    def fresh_deletions(self, after: str, limit: int) -> list[tuple[str, Ballot]]: ...
+    def lacking(self, deletions: Sequence[tuple[str, Ballot]]) -> list[str]: ...
+    def accepted_page(self, slots: Collection[int], after: str | None, limit: int) -> AcceptedPage: ...
+    def unshipped(self, after: tuple[int, str], limit: int) -> list[Unshipped]: ...
+    def unsettled(self, after: str, limit: int) -> list[tuple[str, int]]: ...
+    def set_aside(self, after: str, limit: int) -> list[tuple[str, SetAside]]: ...
+    def imported_part(self, path: str, etag: str, part: int) -> str | None: ...
+    def close(self) -> None: ...
+
+
+class Engine(View, Protocol):
+    """The registers of one disk. One thread at a time calls it, and others read through `open_view`.
+
+    Opening one recovers it, and makes what it finds durable: a killed process may have left it in the page cache.
+    That raises Damaged if it is unknown what is missing, ConfigError, or DiskFull.
+    """
+
+    @property
+    def place(self) -> Path:
+        """Its file or directory, within the data directory."""
+        ...
+
+    @property
+    def has_snapshots(self) -> bool:
+        """Does a view's `accepted`, once it has yielded, ignore later commits? Then it runs in the background."""
+        ...
+
+    def state(self) -> DiskState:
+        """Read what the disk records about itself and its node."""
+        ...
+
+    def events(self) -> list[tuple[int, bytes]]:
+        """The stored events, in order of their numbers."""
+        ...
+
+    def commit(self, batch: Batch) -> float:
+        """Store all of the batch or nothing, durably, and only then show it; returns the seconds that the sync took."""
+        ...
+
+    def open_view(self) -> View:
+        """A view for another thread, which does not wait for the sync of a commit."""
+        ...
+
+    def checkpoint_in_s(self, log_bytes_max: int | None) -> float | None:
+        """After a commit: in how many seconds `checkpoint` is due, or None. It must not block.
+
+        `log_bytes_max` bounds the engine's log while the disk is short of space.
+        """
+        ...
+
+    def checkpoint(self) -> None:
+        """Move what is in the log to its final place. An error changes nothing that was committed."""
+        ...
+
+    def free_space(self) -> None:
+        """The disk is full: give back what space can be given back. Does not raise DiskFull."""
+        ...
+
+    def check_file(self, first: int, count: int) -> tuple[int, bool]:
+        """Verify `count` pages of its own structures, from any thread: how many there were, and if all are valid."""
+        ...
+
+    def repair(self, slot_of: Callable[[str], int], *, keep: bool) -> list[str]:
+        """Rebuild after RottenPages; returns the paths of lost registers. With `keep`, what has rotted is kept."""
+        ...
+
+    def abandon(self) -> None:
+        """Close without writing anything, as a kill would. It may be called again, and after `close`."""
+        ...
+
+
+def unless_rotten(ask: Callable[[], Answer], repair: Callable[[], object]) -> Answer:
+    """Return the result of `ask`. If it needs a rotten page, call `repair` and try once more."""
+    try:
+        return ask()
+    except RottenPages:
+        repair()
+    return ask()
+
+
+def as_error(error: BaseException) -> AmberioError:
+    """What a caller is told of an error in a thread of the store. Any but an engine's own is a bug before the write."""
+    if isinstance(error, AmberioError):
+        return error
+    log.error("the registers' database could not be read or written", error=repr(error), exc_info=error)
+    return NothingWritten(f"unexpected {type(error).__name__}: {error}")

@@ -1,0 +1,72 @@
+"""What the scans of all engines share: their limits, how pages are merged, and what a list leaves out of a register."""
+
+from bisect import bisect_right
+from collections.abc import Sequence
+from itertools import chain
+from operator import itemgetter
+from typing import Final
+
+import msgspec
+
+from impl.model import Ballot, Head, Register, Rows
+
+SCAN_BYTES_MAX: Final = 8 * 1024 * 1024
+"""The most bytes of encoded heads that one scan returns."""
+DELETIONS_MAX: Final = 10_000
+"""The most deletions in one scan that are not known to be on a write quorum; so many exist only after an outage."""
+_PATH: Final = itemgetter(0)
+
+
+def merged(pages: Sequence[Rows], limit: int) -> Rows:
+    """Merge pages of one range: the first `limit` registers, and the deletions up to there.
+
+    The result ends where the first incomplete page ends, as nothing is known beyond.
+    """
+    ends = [page.end for page in pages if page.has_more]
+    as_of = tuple(commit for page in pages for commit in page.as_of)
+    registers = sorted(chain.from_iterable(page.registers for page in pages), key=_PATH)
+    deletions = sorted((row for page in pages for row in page.deletions), key=lambda row: row[0])
+    if len(registers) > limit:
+        registers = registers[:limit]
+        ends.append(registers[-1][0])
+    if not ends:
+        return Rows(registers, has_more=False, deletions=deletions, as_of=as_of)
+    until = min(ends)
+    return Rows(
+        registers[: bisect_right(registers, until, key=_PATH)],
+        has_more=True,
+        deletions=[row for row in deletions if row[0] <= until],
+        as_of=as_of,
+    )
+
+
+def accepted_nothing(ballot: Ballot) -> Register:
+    """A deletion reduced to its ballot, for callers that need no more."""
+    return Register(ballot, ballot)
+
+
+def without_older(register: Register) -> Register:
+    """The register without its older versions."""
+    if register.head is None or not register.head.older:
+        return register
+    return msgspec.structs.replace(register, head=msgspec.structs.replace(register.head, older=()))
+
+
+def without_body(head: Head) -> Head:
+    """The head without its inline body."""
+    return Head(
+        head.generation,
+        head.deleted,
+        head.etag,
+        head.size_bytes,
+        head.content_type,
+        head.updated_at_ms,
+        None,
+        head.parts,
+        head.recent,
+        head.attributes,
+        head.version,
+        head.marker,
+        head.older,
+        head.is_imported,
+    )

@@ -1,0 +1,63 @@
+"""Pages for background tasks that walk over all registers of a disk, from the rows of any engine. For threads only."""
+
+from collections.abc import Collection, Sequence
+
+import msgspec
+
+from impl.model import Head, Register
+from impl.storage.engine import Loaded, RottenRow, RottenRows, View
+
+
+class Checked(msgspec.Struct, frozen=True):
+    """The result of checking some rows: the rotten ones, how many rows and bytes were read, and where to continue."""
+
+    rotten: list[RottenRow]
+    rows: int
+    size_bytes: int
+    next_after: str | None
+
+
+class WithParts(msgspec.Struct, frozen=True):
+    """A page of registers whose heads name parts, each with path and slot, without body; and the rows that have rotted.
+
+    Those may name parts, too. `next_after` is the path to continue after, None at the end.
+    """
+
+    registers: list[tuple[str, int, Register]]
+    rotten: list[RottenRow]
+    next_after: str | None
+
+
+def known_page(view: View, slots: Collection[int], after: str | None, limit: int) -> tuple[list[str], str | None]:
+    """The paths in these slots that have a row, among the next `limit` registers of all slots; and where to continue.
+
+    Raises RottenRows, as the caller takes a path that is left out for one that never existed.
+    """
+    wanted = frozenset(slots)
+    loaded, rotten, next_after = _split(view.page(after or "", limit, with_bodies=False), limit)
+    if rotten:
+        raise RottenRows(rotten)
+    return [row.path for row in loaded if row.slot in wanted], next_after
+
+
+def registers_with_parts(view: View, after: str, limit: int) -> WithParts:
+    """Among the next `limit` registers after a path, those whose head names parts."""
+    loaded, rotten, next_after = _split(view.page(after, limit, with_bodies=False), limit)
+    found = [(row.path, row.slot, row.register) for row in loaded if _names_parts(row.register.head)]
+    return WithParts(found, rotten, next_after)
+
+
+def check_page(view: View, after: str, limit: int) -> Checked:
+    """Verify the checksums of the next `limit` rows after a path."""
+    loaded, rotten, next_after = _split(view.page(after, limit, with_bodies=True), limit)
+    return Checked(rotten, len(loaded) + len(rotten), sum(row.size_bytes for row in loaded), next_after)
+
+
+def _names_parts(head: Head | None) -> bool:
+    return head is not None and (bool(head.parts) or any(version.parts for version in head.older))
+
+
+def _split(rows: Sequence[Loaded | RottenRow], limit: int) -> tuple[list[Loaded], list[RottenRow], str | None]:
+    loaded = [row for row in rows if isinstance(row, Loaded)]
+    rotten = [row for row in rows if isinstance(row, RottenRow)]
+    return loaded, rotten, rows[-1].path if len(rows) == limit else None
