@@ -45,7 +45,7 @@ model: .venv/.ready  ## check every bounded model and refute every broken twin (
 	$(BIN)/checker model --spec bucket
 	$(BIN)/checker model --spec quota
 	$(BIN)/checker model --spec leases
-	$(BIN)/checker model --spec membership
+	$(BIN)/checker model --deep --spec membership
 	$(BIN)/checker model --spec access
 	$(BIN)/checker model --spec volume
 	$(BIN)/checker model --spec keyrotation

@@ -6,8 +6,9 @@
 (* The membership is a sequence of epochs.  A move begins with an epoch in *)
 (* which every quorum is one of both sets (Joint). The node that gains the *)
 (* slot fences a quorum of the source, so that earlier epochs can decide   *)
-(* nothing more, and has the head chosen again.  Then the move may finish, *)
-(* and the node that lost the slot drops it.                               *)
+(* nothing more.  If they agree on a head it copies that, and otherwise it *)
+(* has the head chosen again.  Then the move may finish, and the node that *)
+(* lost the slot drops it.                                                 *)
 (*                                                                         *)
 (* An attempt belongs to one epoch, and counts only replies given in it.   *)
 (* A link carries its sender's epoch ahead of all else, so a node is never *)
@@ -40,8 +41,9 @@ vars == <<epochs, kept, row, attempt, copy>>
 
 None == 0
 NoRow == [exists |-> FALSE, promised |-> None, accepted |-> None, head |-> <<>>]
-Unused == [epoch |-> None, isProposed |-> FALSE, nodes |-> {}, found |-> None, head |-> <<>>]
-NoCopy == [fenced |-> {}, isListed |-> FALSE, begun |-> {}]
+Unused == [epoch |-> None, isProposed |-> FALSE, isRead |-> FALSE, nodes |-> {},
+           found |-> None, head |-> <<>>]
+NoCopy == [fenced |-> {}, isListed |-> FALSE, isCopied |-> FALSE, begun |-> {}]
 
 Now == Len(epochs)
 Last == epochs[Now]
@@ -64,6 +66,10 @@ Newest(rows) ==
     CHOOSE r \in rows : \A other \in rows :
         \/ other.accepted < r.accepted
         \/ other.accepted = r.accepted /\ Len(other.head) <= Len(r.head)
+
+HighestPromise(rows) == CHOOSE b \in { r.promised : r \in rows } : \A r \in rows : r.promised <= b
+
+AgreeOn(nodes, b) == \A n \in nodes : row[n].accepted = b
 
 (* Nodes promise b in epoch e.  With a quorum, what was found is proposed, and one more write. *)
 Promise(nodes, b, e) ==
@@ -95,9 +101,28 @@ Accept(nodes, b) ==
     /\ attempt' = [attempt EXCEPT ![b].nodes = @ \cup nodes]
     /\ UNCHANGED <<epochs, kept, copy>>
 
-(* The client may have been answered. *)
-Chosen(b) ==
+(* Healing, as in Register.  It can carry a proposal into a later epoch than its own. *)
+Adopt(n, other, e) ==
+    /\ Answers({n, other}, e)
+    /\ row[other].accepted > row[n].accepted
+    /\ row[other].accepted >= row[n].promised
+    /\ row' = [row EXCEPT ![n] = [row[other] EXCEPT !.promised = row[other].accepted]]
+    /\ UNCHANGED <<epochs, kept, attempt, copy>>
+
+IsReadable(nodes, b, e) ==
+    Answers(nodes, e) /\ IsQuorum(epochs[e], nodes, BothSize) /\ AgreeOn(nodes, b)
+
+(* A read in one round trip returns b, in whichever epoch that was proposed. *)
+Read(nodes, b, e) ==
+    /\ IsReadable(nodes, b, e)
+    /\ attempt' = [attempt EXCEPT ![b].isRead = TRUE]
+    /\ UNCHANGED <<epochs, kept, row, copy>>
+
+IsAcknowledged(b) ==
     attempt[b].isProposed /\ IsQuorum(epochs[attempt[b].epoch], attempt[b].nodes, WriteSize)
+
+(* A client may have been answered. *)
+Chosen(b) == IsAcknowledged(b) \/ attempt[b].isRead
 
 (* As in Healing, but only in an epoch without a move, which the node has recorded: in an *)
 (* earlier one, it would make a quorum with a node that still has what was deleted.       *)
@@ -118,7 +143,8 @@ Collect(n, e) ==
 -----------------------------------------------------------------------------
 (* A move. *)
 
-Receiver == CHOOSE n \in Gaining(Last) : TRUE
+ReceiverIn(e) == CHOOSE n \in Gaining(epochs[e]) : TRUE
+Receiver == ReceiverIn(Now)
 Recorded(nodes) == [n \in Node |-> IF n \in nodes THEN Now ELSE kept[n]]
 
 (* One move at a time.  The receiver has nothing of the slot, and takes no late request: *)
@@ -138,22 +164,45 @@ Begin(side) ==
 (* receiver, to which floors do not apply.                                                    *)
 Fence(nodes) ==
     LET floors == { row[n] : n \in { m \in nodes \cup {Receiver} : ~row[m].exists } }
-        promised == CHOOSE b \in { f.promised : f \in floors } : \A f \in floors : f.promised <= b
-        raised == [Newest(floors) EXCEPT !.promised = promised]
+        raised == [Newest(floors) EXCEPT !.promised = HighestPromise(floors)]
     IN
     /\ IsMoving(Last)
     /\ nodes \subseteq Last.source.replicas \ copy.fenced
     /\ kept' = Recorded(nodes \cup {Receiver})
     /\ row' = [row EXCEPT ![Receiver] = IF @.exists THEN @ ELSE raised]
-    /\ copy' = [fenced   |-> copy.fenced \cup nodes,
-                isListed |-> copy.isListed \/ \E n \in nodes \cup {Receiver} : row[n].exists,
-                begun    |-> { b \in Ballot : attempt[b].epoch # None }]
+    /\ copy' = [copy EXCEPT !.fenced   = @ \cup nodes,
+                            !.isListed = @ \/ \E n \in nodes \cup {Receiver} : row[n].exists,
+                            !.begun    = { b \in Ballot : attempt[b].epoch # None }]
     /\ UNCHANGED <<epochs, attempt>>
 
+(* The receiver copies a row that is at rest.  The source writes nothing for it, and one message *)
+(* carries many paths.  A quorum of the source agrees on b, so b includes all that was chosen.   *)
+(* The receiver takes over their promises as well: a proposal of an earlier epoch may rest on    *)
+(* them, and nothing below that may be chosen by the target.  Its own floor does not bind it, as *)
+(* that is about other paths, or about this one before b.  A promise in a row does: a restart    *)
+(* may have taken it back to a move that has finished.                                           *)
+Copy(nodes, b, e) ==
+    LET r == ReceiverIn(e)
+        theirs == { row[n] : n \in nodes }
+        promised == HighestPromise(theirs \cup {row[r]})
+    IN
+    /\ IsMoving(epochs[e])
+    /\ nodes \subseteq epochs[e].source.replicas
+    /\ Answers(nodes \cup {r}, e)
+    /\ \A n \in nodes \cup {r} : kept[n] = e
+    /\ Cardinality(nodes) >= BothSize(epochs[e].source)
+    /\ AgreeOn(nodes, b)
+    /\ ~row[r].exists \/ row[r].promised <= b \/ row[r].accepted = b
+    /\ row' = [row EXCEPT ![r] = [Newest(theirs) EXCEPT !.promised = promised]]
+    /\ copy' = [copy EXCEPT !.isCopied = @ \/ e = Now]
+    /\ UNCHANGED <<epochs, kept, attempt>>
+
 (* A round that began after the fence has a higher ballot than any proposal of an earlier epoch. *)
+IsChosenAgain == \E b \in Ballot \ copy.begun : IsAcknowledged(b) /\ Receiver \in attempt[b].nodes
+
 HasReceived ==
     /\ Cardinality(copy.fenced) >= BothSize(Last.source)
-    /\ copy.isListed => \E b \in Ballot \ copy.begun : Chosen(b) /\ Receiver \in attempt[b].nodes
+    /\ copy.isListed => copy.isCopied \/ IsChosenAgain
 
 EndAt(side) ==
     /\ IsMoving(Last)
@@ -178,10 +227,12 @@ Majority(replicas) == Side(replicas, Cardinality(replicas) \div 2 + 1)
 
 Next ==
     \/ \E nodes \in SUBSET Node \ {{}} :
-           \/ \E b \in Ballot : Accept(nodes, b) \/ \E e \in 1..Now : Promise(nodes, b, e)
+           \/ \E b \in Ballot : Accept(nodes, b)
+           \/ \E b \in Ballot, e \in 1..Now :
+                  Promise(nodes, b, e) \/ Read(nodes, b, e) \/ Copy(nodes, b, e)
            \/ Fence(nodes)
            \/ Begin(Majority(nodes))
-    \/ \E n \in Node : Drop(n) \/ \E e \in 1..Now : Collect(n, e)
+    \/ \E n \in Node : Drop(n) \/ \E e \in 1..Now : Collect(n, e) \/ \E m \in Node : Adopt(n, m, e)
     \/ Finish
     \/ Abandon
 
@@ -201,6 +252,4 @@ EveryQuorumIsCurrent ==
         \A e \in 1..Now : \A nodes \in SUBSET { n \in Node : Answers({n}, e) } :
             IsQuorum(epochs[e], nodes, ReadSize) =>
                 Includes(Newest({ row[n] : n \in nodes }).head, attempt[b].head)
-
-THEOREM WritesSurviveMoves == Spec => [](AgreementAcrossEpochs /\ EveryQuorumIsCurrent)
 =============================================================================
