@@ -377,6 +377,7 @@ def test_every_line_that_nodes_write_is_valid_by_the_schema_of_traces(honest: Pa
         "Recall",
         "Enter",
         "Receive",
+        "Copy",
         "Drop",
     }
 

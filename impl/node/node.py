@@ -20,6 +20,7 @@ from impl.model import (
     present,
 )
 from impl.node.archiving.tiering import Lag, Tiering
+from impl.node.load import Load
 from impl.node.request import locks
 from impl.node.request.coordinator import Chosen, Coordinator
 from impl.node.request.lister import Lister, Listing
@@ -102,6 +103,7 @@ class Node:
         self._tracer = tracer
         self._clock = clock
         self._random = random
+        self.load = Load(clock)
 
     def locate(self, path: str) -> tuple[int, ReplicaSet]:
         """The slot of a path and the nodes that hold it."""
@@ -332,7 +334,8 @@ class Node:
         """The path's head, with its inline body if it has one: None if never written, `deleted` for a tombstone."""
         if path.startswith(LEASED):
             return await self._leases.head(path)
-        return await (self._reader.head(path) if self._tiering is None else self._tiering.look_for(path))
+        with self.load:
+            return await (self._reader.head(path) if self._tiering is None else self._tiering.look_for(path))
 
     def body(self, path: str, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]:
         """The bytes [start, end) of a body that is not inline; never a byte that does not match its digest."""
@@ -349,7 +352,8 @@ class Node:
         """A page of paths with their heads, in the order of their UTF-8 bytes; see Lister.page for `with_older`."""
         if not 1 <= limit <= LIST_LIMIT_MAX:
             raise InvalidArgument(f"limit is {limit}; use 1 to {LIST_LIMIT_MAX}")
-        page = await self._lister.page(prefix, limit, after, include_deleted, with_older)
+        with self.load:
+            page = await self._lister.page(prefix, limit, after, include_deleted, with_older)
         if self._tracer.enabled and not prefix.startswith(SYSTEM_START):
             items = tuple(
                 events.Item(path, head.generation, head.etag, head.deleted, head.version_ids)
@@ -364,7 +368,8 @@ class Node:
         if self._tiering is not None:
             await self._tiering.before_change(path, change)
         began_s = self._clock.monotonic_s()
-        chosen = await self._coordinator.run(path, change)
+        with self.load:
+            chosen = await self._coordinator.run(path, change)
         change = resolved(change, chosen.result.head)
         if chosen.result.lock is not NO_LOCK:
             self._tracer.emit(locks.guard_event(path, change, chosen.result))

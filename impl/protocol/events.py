@@ -219,6 +219,22 @@ class Receive(OfAllPaths, frozen=True, tag="Receive", kw_only=True):
     move: Positive
 
 
+class Copy(Found, frozen=True, tag="Copy", kw_only=True):
+    """A receiver takes over the head that a quorum of the source (`counted`) reported to `read`, and their promises."""
+
+    is_durable = True
+    move: Positive
+    read: str
+    counted: NodeIds
+    ballot: Ballot
+    promised: Ballot
+    generation: Count
+    etag: str | None
+    deleted: bool
+    versions: VersionIds
+    write_id: str | None
+
+
 class Drop(Event, frozen=True, tag="Drop", kw_only=True):
     """A node deletes its register of a path whose slot it does not hold."""
 
@@ -512,6 +528,7 @@ TraceEvent = (
     | Back
     | Enter
     | Receive
+    | Copy
     | Drop
     | Look
     | Ship

@@ -7,16 +7,17 @@ missed nothing.
 """
 
 from collections.abc import Mapping, Sequence
-from functools import cached_property
+from functools import cache, cached_property
 from typing import Final, Literal
 
 import msgspec
 from msgspec.structs import replace
 
 from impl.errors import Conflict, InvalidArgument
-from impl.model import VIRGIN, Register, ReplicaSet, joint
+from impl.model import VIRGIN, Ballot, Head, Register, ReplicaSet, joint
 from impl.protocol import events
-from impl.protocol.acceptor import Step
+from impl.protocol.acceptor import Step, known
+from impl.protocol.messages import State
 from impl.protocol.placement import Site, Table, place
 
 MEMBERS_MAX: Final = 255
@@ -100,17 +101,38 @@ class Membership(msgspec.Struct, frozen=True, dict=True):
     def groups(self) -> Sequence[ReplicaSet]:
         """The replica set of each slot; a joint one if it is moving."""
         unclaimed, target = frozenset(self.unclaimed), self.target or self.placement
-        groups = []
-        for slot, (old, new) in enumerate(zip(self.table(self.placement), self.table(target), strict=True)):
-            source = ReplicaSet(old, self.placement.write_quorum, is_claimable=slot not in unclaimed)
+
+        @cache
+        def group(old: tuple[str, ...], new: tuple[str, ...], is_claimable: bool) -> ReplicaSet:
+            source = ReplicaSet(old, self.placement.write_quorum, is_claimable)
             stays = (old, source.write_quorum) == (new, target.write_quorum)
-            groups.append(source if stays else joint(source, ReplicaSet(new, target.write_quorum)))
-        return groups
+            return source if stays else joint(source, ReplicaSet(new, target.write_quorum))
+
+        pairs = zip(self.table(self.placement), self.table(target), strict=True)
+        return [group(old, new, slot not in unclaimed) for slot, (old, new) in enumerate(pairs)]
+
+    @cached_property
+    def slots_of(self) -> Mapping[ReplicaSet, Sequence[int]]:
+        """The slots of each replica set. There are far fewer sets than slots."""
+        found: dict[ReplicaSet, list[int]] = {}
+        for slot, group in enumerate(self.groups):
+            found.setdefault(group, []).append(slot)
+        return found
 
     @cached_property
     def slots_moving(self) -> int:
         """How many slots have two replica sets."""
         return sum(bool(group.sides) for group in self.groups)
+
+
+class Agreed(msgspec.Struct, frozen=True, gc=False):
+    """A head that a quorum of a slot's source has accepted at `ballot`, by the `states` that it reported to `read`."""
+
+    move: int
+    read: str
+    ballot: Ballot
+    head: Head | None
+    states: Mapping[str, State]
 
 
 def founded(sites: Sequence[Site], table: Table, write_quorum: int) -> Membership:
@@ -167,6 +189,45 @@ def finished(now: Membership) -> Membership:
     assert now.target is not None, "there is a move"
     left = (slot for slot, group in enumerate(now.groups) if group.preferred != group.target.preferred)
     return replace(now, placement=now.target, target=None, move=0, unclaimed=tuple(sorted({*now.unclaimed, *left})))
+
+
+def agreed_on(move: int, read: str, source: ReplicaSet, states: Mapping[str, State], donor: str) -> Agreed | None:
+    """The head that `donor` has sent in full, if a quorum of the source agrees on it."""
+    whole = states.get(donor)
+    if whole is None or not whole.accepted:
+        return None
+    agreeing = {node: state for node, state in states.items() if state.accepted == whole.accepted}
+    return Agreed(move, read, whole.accepted, whole.head, agreeing) if source.is_quorum(agreeing) else None
+
+
+def on_copy(register: Register, floor: Register, path: str, agreed: Agreed) -> Step:
+    """Take over a head of a slot that moves here, with the promises of those who agree on it (spec: Copy).
+
+    `floor` is what a path without a row has in this slot. Unlike a promise in a row, it does not stand in the way.
+    """
+    ballot, head = agreed.ballot, agreed.head
+    if not (register == floor or register.promised <= ballot or register.accepted == ballot):
+        return Step(register, False, None)
+    promised = max(register.promised, *(state.promised for state in agreed.states.values()))
+    assert register.accepted <= ballot <= promised, "a copy takes nothing back"
+    copy = events.Copy(
+        path=path,
+        cause=tuple(state.event for state in agreed.states.values() if state.event),
+        move=agreed.move,
+        read=agreed.read,
+        counted=tuple(agreed.states),
+        ballot=ballot,
+        promised=promised,
+        generation=head.generation if head else 0,
+        etag=head.etag if head else None,
+        deleted=head.deleted if head else False,
+        versions=head.version_ids if head else (),
+        write_id=head.last_write_id if head else None,
+        was_promised=known(register.promised),
+        was_accepted=known(register.accepted),
+        was_generation=register.generation,
+    )
+    return Step(Register(promised, ballot, head, register.archived, register.is_settled), True, copy)
 
 
 def on_drop(register: Register, path: str) -> Step:

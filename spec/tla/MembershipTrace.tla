@@ -18,10 +18,11 @@ VARIABLES
     began,         \* [Node -> view]: that of its last attempt
     gathered,      \* [Node -> view]: that of its last Gather
     out,           \* the nodes that have lost the slot, and not received it since
+    copied,        \* [Node -> epoch]: the last move in which the node took a Copy
     owed,          \* epoch -> the highest ballot that was proposed or acknowledged in it
     isReady        \* Regroup was taken for the next event
 
-epochVars == <<view, began, gathered, out, owed>>
+epochVars == <<view, began, gathered, out, copied, owed>>
 otherVars == <<group, used, proposed, reply, reads, disk>>
 
 All(kind) == { e \in { Traces[trace][i] : i \in 1..Len(Traces[trace]) } : Kind(e) = kind }
@@ -76,13 +77,13 @@ Regroup ==
     /\ UNCHANGED <<tieringVars, epochVars, granted, trace, cursor, unanswered>>
 
 -----------------------------------------------------------------------------
-Begins(n) == began' = [began EXCEPT ![n] = view[n]] /\ UNCHANGED <<view, gathered, out, owed>>
+Begins(n) == began' = [began EXCEPT ![n] = view[n]] /\ UNCHANGED <<view, gathered, out, copied, owed>>
 
 Counts(n, b, counted, Size(_)) ==
     /\ began[n].epoch = view[n].epoch
     /\ IsQuorum(view[n], counted, Size)
     /\ owed' = (view[n].epoch :> Max(b, (owed @@ (view[n].epoch :> None))[view[n].epoch])) @@ owed
-    /\ UNCHANGED <<view, began, gathered, out>>
+    /\ UNCHANGED <<view, began, gathered, out, copied>>
 
 HasEnough(v, counted) == IsQuorum(v, counted \cap NodesOf(v), OthersSize)
 
@@ -116,17 +117,58 @@ ReplayEnter(e) ==
     /\ view' = [view EXCEPT ![Enter_node(e)] = ViewOf(e)]
     /\ out' = IF Enter_move(e) # 0 THEN out
               ELSE (out \ {Enter_node(e)}) \cup ({Enter_node(e)} \ Enter_source(e))
-    /\ UNCHANGED <<vars, tieringVars, began, gathered, owed>>
+    /\ UNCHANGED <<vars, tieringVars, began, gathered, copied, owed>>
 
-(* The receiver holds a head above all proposals of earlier epochs, unless those are forgotten. *)
+(* No proposal of this epoch is above b, unless it is forgotten. *)
+IsCovered(epoch, b) ==
+    owed[epoch] > b => \E e \in All(K_Collect) : Collect_was_promised(e) >= owed[epoch]
+
+HasPromiseOf(r, e) ==
+    \E report \in All(K_Report) :
+        /\ Report_node(report) = r /\ Report_read(report) = Copy_read(e)
+        /\ Report_was_promised(report) <= Copy_promised(e)
+
+(* Copy of Membership.  A trace does not show whether a promise is in a row or in a floor, *)
+(* so of the guard on the receiver's own row, this checks only what it has accepted.       *)
+ReplayCopy(e) ==
+    LET n == Copy_node(e)
+        b == Copy_ballot(e)
+        moving == ViewOf(CHOOSE each \in All(K_Enter) : Enter_epoch(each) = Copy_move(e))
+    IN
+    /\ Copy_was_promised(e) = promised[n]
+    /\ Copy_was_accepted(e) = accepted[n]
+    /\ Copy_was_generation(e) = Shown(n).generation
+    /\ b \in DOMAIN proposed
+    /\ Copy_generation(e) = proposed[b].head.generation
+    /\ Copy_etag(e) = Etag(proposed[b].head)
+    /\ Copy_deleted(e) = Deleted(proposed[b].head)
+    /\ Copy_versions(e) = Ids(proposed[b].head)
+    /\ Copy_write_id(e) = LastWrite(proposed[b].head)
+    /\ MayVote(n)
+    /\ MayChange(n)
+    /\ n \in moving.target.replicas
+    /\ Copy_counted(e) \subseteq moving.source.replicas
+    /\ Cardinality(Copy_counted(e)) >= BothSize(moving.source)
+    /\ \A r \in Copy_counted(e) : view[r].epoch >= Copy_move(e)
+    /\ accepted[n] <= b
+    /\ Copy_promised(e) >= Max(b, promised[n])
+    /\ \A r \in Copy_counted(e) : Once(HasPromiseOf(r, e))
+    /\ \A epoch \in DOMAIN owed : epoch < Copy_move(e) => Once(IsCovered(epoch, Copy_promised(e)))
+    /\ promised' = [promised EXCEPT ![n] = Copy_promised(e)]
+    /\ accepted' = [accepted EXCEPT ![n] = b]
+    /\ head' = [head EXCEPT ![n] = proposed[b].head]
+    /\ copied' = [copied EXCEPT ![n] = Copy_move(e)]
+    /\ UNCHANGED <<otherVars, tieringVars, view, began, gathered, out, owed>>
+
+(* The receiver has copied the head, or holds one above all proposals of earlier epochs. *)
 Supersedes(n, move) ==
-    \A epoch \in DOMAIN owed : epoch < move /\ owed[epoch] > accepted[n] =>
-        \E e \in All(K_Collect) : Collect_was_promised(e) >= owed[epoch]
+    \/ copied[n] = move
+    \/ \A epoch \in DOMAIN owed : epoch < move => IsCovered(epoch, accepted[n])
 
 ReplayReceive(e) ==
     /\ Once(Supersedes(Receive_node(e), Receive_move(e)))
     /\ out' = out \ {Receive_node(e)}
-    /\ UNCHANGED <<vars, tieringVars, view, began, gathered, owed>>
+    /\ UNCHANGED <<vars, tieringVars, view, began, gathered, copied, owed>>
 
 ReplayDrop(e) ==
     /\ Drop_node(e) \in out
@@ -139,11 +181,12 @@ ReplayDrop(e) ==
 ReplayGatherInEpoch(e) ==
     /\ IF SaysNothingNew(e) THEN UNCHANGED vars ELSE Gather(Gather_node(e), Gather_read(e))
     /\ gathered' = [gathered EXCEPT ![Gather_node(e)] = view[Gather_node(e)]]
-    /\ UNCHANGED <<tieringVars, view, began, out, owed>>
+    /\ UNCHANGED <<tieringVars, view, began, out, copied, owed>>
 
 OwnStep(e) ==
     /\ \/ Kind(e) = K_Enter /\ ReplayEnter(e)
        \/ Kind(e) = K_Receive /\ ReplayReceive(e)
+       \/ Kind(e) = K_Copy /\ ReplayCopy(e)
        \/ Kind(e) = K_Drop /\ ReplayDrop(e)
        \/ Kind(e) = K_Gather /\ ReplayGatherInEpoch(e)
     /\ cursor' = cursor + 1
@@ -156,6 +199,7 @@ MembershipInit ==
     /\ began = view
     /\ gathered = view
     /\ out = {}
+    /\ copied = [n \in Node |-> 0]
     /\ owed = <<>>
     /\ isReady = FALSE
 
@@ -163,7 +207,7 @@ MembershipNext ==
     /\ cursor <= Len(Traces[trace])
     /\ isReady' = ~isReady
     /\ IF ~isReady THEN Regroup
-       ELSE IF Kind(Event) \in {K_Enter, K_Receive, K_Drop, K_Gather} THEN OwnStep(Event)
+       ELSE IF Kind(Event) \in {K_Enter, K_Receive, K_Copy, K_Drop, K_Gather} THEN OwnStep(Event)
        ELSE InItsEpoch(Event) /\ TraceNext
 
 allVars == <<vars, tieringVars, epochVars, granted, trace, cursor, unanswered, isReady>>

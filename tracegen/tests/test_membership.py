@@ -12,8 +12,9 @@ from tracegen.swarm.trial import try_seed
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize(("mutants", "status"), [((), "accepted"), (("move-quorum-of-the-target",), "refused")])
-def test_tlc_judges_moves(mutants: tuple[str, ...], status: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize("mutants", [(), ("move-quorum-of-the-target",), ("move-copies-without-promises",)])
+def test_tlc_judges_moves(mutants: tuple[str, ...], tmp_path: Path) -> None:
+    status = "refused" if mutants else "accepted"
     outcome = try_seed(1, mutants, tmp_path, is_wanted=True, scenario=scenarios.find("members-swapped"))
     checked = asyncio.run(verify(RunPlaces(Path(outcome.kept)), "--jvms=1"))
     assert (checked.verdict.status, bool(checked.verdict.refused)) == (status, bool(mutants)), checked.text

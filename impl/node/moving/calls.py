@@ -10,6 +10,7 @@ from impl.cluster import wire
 from impl.cluster.peers import Peers
 from impl.errors import AmberioError, PeerError
 from impl.model import Ballot, PartRef, Register
+from impl.protocol.messages import State
 
 ANSWER_S: Final = 10.0
 Result = TypeVar("Result")
@@ -27,23 +28,34 @@ class GetUsage(_Call, frozen=True):
     """Answered with about how many bytes the node holds."""
 
 
+class GetLoad(_Call, frozen=True):
+    """Answered with the share of the time in which the node had requests of clients."""
+
+
 class GetFloors(_Call, frozen=True):
     """Answered with `Floors`, once the node is in the caller's epoch for good (spec: Fence)."""
 
-    slots: tuple[int, ...]
+    slots: frozenset[int]
 
 
 class ListPaths(_Call, frozen=True):
     """Answered with `Paths`: all that have a row, if only for a promise."""
 
-    slots: tuple[int, ...]
+    slots: frozenset[int]
     after: str | None
+
+
+class ReadRows(_Call, frozen=True):
+    """Answered with `States`, as reported to `read`, with the head if a path has True. Some may be missing."""
+
+    read: str
+    rows: list[tuple[str, bool]]
 
 
 class ListParts(_Call, frozen=True):
     """Answered with the slot and digest of each part."""
 
-    slots: tuple[int, ...]
+    slots: frozenset[int]
 
 
 class CheckRows(_Call, frozen=True):
@@ -60,8 +72,9 @@ class CheckPart(_Call, frozen=True):
     digest: str
 
 
-Call = GetProgress | GetUsage | GetFloors | ListPaths | ListParts | CheckRows | CheckPart
+Call = GetProgress | GetUsage | GetLoad | GetFloors | ListPaths | ReadRows | ListParts | CheckRows | CheckPart
 Floors = list[tuple[int, Register]]
+States = dict[str, State]
 
 
 class Paths(NamedTuple):

@@ -71,7 +71,7 @@ class Changes:
         """Record what is wanted, unless it is a dry run; the slots follow in the background."""
         now = await self._register.read()
         wanted = _changed(now, asked)
-        usage = await self._calls.ask_all(self._up(), GetUsage(), int)
+        usage = await self._calls.ask_all(self.nodes_up(), GetUsage(), int)
         if not asked.dry_run:
             wanted = await self._update(lambda latest: _changed(latest, asked))
         held = sum(node in usage for group in now.groups for node in group.nodes)
@@ -86,9 +86,10 @@ class Changes:
 
     async def progress(self) -> dict[str, Progress]:
         """The progress of each node that answers."""
-        return await self._calls.ask_all(self._up(), GetProgress(), Progress)
+        return await self._calls.ask_all(self.nodes_up(), GetProgress(), Progress)
 
-    def _up(self) -> list[str]:
+    def nodes_up(self) -> list[str]:
+        """The nodes that are worth asking."""
         return [member.node_id for member in self._node.members() if member.status in ("healthy", "draining")]
 
     async def _update(self, change: Callable[[Membership], Membership]) -> Membership:
@@ -96,7 +97,7 @@ class Changes:
             now = await self._register.read()
             if (wanted := change(now)) == now:
                 return now
-            if not now.epoch and (silent := sorted(set(self._up()).difference(await self.progress()))):
+            if not now.epoch and (silent := sorted(set(self.nodes_up()).difference(await self.progress()))):
                 raise Conflict(f"{', '.join(silent)} may run a version without membership changes; upgrade it first")
             if await self._register.advance(wanted):
                 return replace(wanted, epoch=wanted.epoch + 1)

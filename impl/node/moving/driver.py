@@ -73,7 +73,7 @@ class Driver:
             self._next = advanced(now)  # once, as placing all slots takes a while
         ready = await self._await_receivers(self._next, lambda progress: progress.swept == now.epoch, "are ready")
         # these never return to an epoch in which tombstones are collected, and that takes all replicas
-        if not all(group.is_quorum(ready) for group in set(self._next.groups) if group.sides):
+        if not all(group.is_quorum(ready) for group in self._next.slots_of if group.sides):
             raise NotReady(f"waiting for {', '.join(node for node in now.serving if node not in ready)}")
         return self._next
 
@@ -86,7 +86,7 @@ class Driver:
         """The nodes for which this holds; raises NotReady unless all receivers are among them."""
         answers = await self._calls.ask_all(moving.serving, GetProgress(), Progress)
         ready = {node for node, progress in answers.items() if holds(progress)}
-        if late := sorted({node for group in set(moving.groups) for node in receivers(group)} - ready):
+        if late := sorted({node for group in moving.slots_of for node in receivers(group)} - ready):
             raise NotReady(f"waiting until the receivers {what}: {', '.join(late)}")
         return ready
 

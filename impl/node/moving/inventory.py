@@ -3,24 +3,38 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
+from msgspec.structs import replace
+
+from impl.cluster import wire
 from impl.errors import AmberioError, BadBytes, InternalError, NotReady
 from impl.model import UPLOAD_PARTS_START, Register
 from impl.node.life.wiring import Common
+from impl.node.load import Load
 from impl.node.moving import calls
 from impl.node.moving.calls import Copies, Copy, Progress
+from impl.node.replica.replica import Replica
 from impl.node.upkeep.scrubber import DIGEST
+from impl.protocol.messages import Read, Reply, State
 from impl.protocol.tiering import may_evict
 from impl.storage.layout import Layout
 
-PAGE: Final = 500
+PAGE: Final = 128
+"""Rows that are read at a time. A client's read of a row that is not cached waits behind them."""
+HEADS_BYTES_MAX: Final = 2 * 1024 * 1024
+"""An answer takes no more heads once it has this much."""
 
 
 class Inventory:
     """The answers of one node. `quiet` waits for the epoch to be durable, and for floors to rest."""
 
-    def __init__(self, common: Common, progress: Progress, quiet: Callable[[], Awaitable[None]]) -> None:
+    def __init__(
+        self, common: Common, replica: Replica, load: Load, progress: Progress, quiet: Callable[[], Awaitable[None]]
+    ) -> None:
+        self._replica = replica
+        self._load = load
         self._common = common
         self._store = common.store
         self._parts = common.parts
@@ -35,19 +49,48 @@ class Inventory:
             case calls.GetUsage():
                 sizes = await self._parts.sizes(tuple(self._common.topology.slots))
                 return sum(sizes.values()) + await asyncio.to_thread(self._database_bytes)
+            case calls.GetLoad():
+                return self._load.share()
             case calls.GetFloors(slots):
                 await self._fence(slots)
-                return self._store.floors(slots)
+                return self._store.floors(sorted(slots))
             case calls.ListPaths(slots, after):
                 await self._fence(slots)
                 return await self._store.known_page(slots, after, PAGE)
+            case calls.ReadRows(read, rows):
+                return await self._report(read, rows)
             case calls.ListParts(slots):
                 await self._fence(slots)
-                return [part for part in await self._parts.names(slots) if DIGEST.fullmatch(part[1])]
+                return [part for part in await self._parts.names(sorted(slots)) if DIGEST.fullmatch(part[1])]
             case calls.CheckRows(after, only):
                 return await (self._at(only) if only else self._page(after))
             case calls.CheckPart(slot, digest):
                 return await self._is_good(slot, digest)
+
+    async def _report(self, read: str, rows: Sequence[tuple[str, bool]]) -> calls.States:
+        """As for as many reads (spec: Report), which the store fetches with one query."""
+        replies: dict[str, Reply] = {}
+        are_all_in = asyncio.Event()
+
+        def note(path: str, reply: Reply) -> None:
+            replies[path] = reply
+            if len(replies) == len(rows):
+                are_all_in.set()
+
+        for path, _ in rows:
+            self._replica.handle(Read(path, read, body=True), partial(note, path))
+        await are_all_in.wait()
+        states, size_bytes = {}, 0
+        for path, with_head in rows:
+            state = replies[path]
+            if not isinstance(state, State):
+                continue
+            if not with_head:
+                states[path] = replace(state, head=None)
+            elif size_bytes < HEADS_BYTES_MAX:
+                states[path] = state
+                size_bytes += len(wire.encode(state))
+        return states
 
     async def _is_good(self, slot: int, digest: str) -> bool:
         try:
@@ -55,11 +98,12 @@ class Inventory:
         except (BadBytes, InternalError):  # rotten, or on a sector that cannot be read
             return False
 
-    async def _fence(self, slots: Sequence[int]) -> None:
+    async def _fence(self, slots: frozenset[int]) -> None:
         """After this, the disk has all that this node ever answers in earlier epochs (spec: Fence)."""
         await self._quiet()
-        is_whole = self._store.behind.isdisjoint(slots) and all(map(self._store.is_serving, slots))
-        if not is_whole or not self._common.marks.is_confirmed:
+        store = self._store
+        is_serving = all(store.health.values()) or all(map(store.is_serving, slots))
+        if not is_serving or not store.behind.isdisjoint(slots) or not self._common.marks.is_confirmed:
             raise NotReady("a disk has failed, or has not caught up")
 
     async def _page(self, after: str) -> Copies:

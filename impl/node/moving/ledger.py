@@ -89,7 +89,8 @@ class Ledger:
     async def pages(self, slots: Collection[int], after: str | None = "") -> AsyncIterator[tuple[list[Entry], str]]:
         """The entries of these slots in pages, each with the path after which it began. Raises NoQuorum."""
         while after is not None:
-            answers = await self._ask(CheckRows(after), slots)
+            async with self._throttle.batch():
+                answers = await self._ask(CheckRows(after), slots)
             until = min((each.until for each in answers.values() if each.until is not None), default=None)
             listed = {path for each in answers.values() for path in each.copies if until is None or path <= until}
             yield await self._entries(sorted(path for path in listed if self._locate(path)[0] in slots), answers), after
@@ -103,7 +104,8 @@ class Ledger:
     async def _ask(self, call: CheckRows, slots: Collection[int]) -> dict[str, Copies]:
         membership = self._epochs.current
         answers = await self._calls.ask_all(membership.serving, call, Copies)
-        if not all(group.is_quorum(answers) for group in {membership.groups[slot] for slot in slots}):
+        unknown = (slot for group, of in membership.slots_of.items() if not group.is_quorum(answers) for slot in of)
+        if any(slot in slots for slot in unknown):
             silent = ", ".join(node for node in membership.present if node not in answers)
             raise NoQuorum(f"without {silent}, it is unknown which objects there are")
         return answers
@@ -129,7 +131,10 @@ class Ledger:
         slot, group = self._locate(path)
         current = {node: copy for node, copy in copies.items() if copy.accepted >= newest.accepted}
         checks = {node: self._has_parts(node, slot, copy) for node, copy in current.items() if copy.parts}
-        is_whole = (await outcomes(checks))[0] if checks else {}
+        is_whole: Mapping[str, bool] = {}
+        if checks:
+            async with self._throttle.batch():
+                is_whole, _ = await outcomes(checks)
         await self._throttle.spend(newest.inline_bytes + sum(ref.size_bytes for ref in newest.parts))
         verified = tuple(node for node, copy in current.items() if not copy.parts or is_whole.get(node))
         return Entry(path, slot, verified, tuple(node for node in group.nodes if node not in verified))

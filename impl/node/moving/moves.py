@@ -14,11 +14,11 @@ from prometheus_client.registry import Collector
 
 from impl import metrics
 from impl.background import BackgroundTask, every
-from impl.model import ReplicaSet
 from impl.node.life.wiring import Common, Serving
 from impl.node.moving.addresses import addresses
-from impl.node.moving.calls import Calls, Progress
+from impl.node.moving.calls import Calls, GetLoad, Progress
 from impl.node.moving.changes import Changes
+from impl.node.moving.copier import Copier
 from impl.node.moving.driver import Driver
 from impl.node.moving.inventory import Inventory
 from impl.node.moving.ledger import Durability, Ledger
@@ -45,10 +45,11 @@ class Moves(Collector):
         self.calls = Calls(node.node_id, common.peers)
         self.changes = Changes(node, self.register, self.calls)
         self.progress = progress = Progress()
-        throttle = Throttle(self.epochs, common.clock)
+        self._throttle = throttle = Throttle(self.epochs, common.clock, self._highest_load)
         self.ledger = Ledger(self.epochs, self.calls, throttle, common.clock)
-        self.calls.answer = Inventory(common, progress, quiet).answer
-        new_transfer = partial(Transfer, common, serving.coordinator, self.calls, throttle, progress)
+        self.calls.answer = Inventory(common, serving.replica, node.load, progress, quiet).answer
+        copier = Copier(common, serving, self.calls)
+        new_transfer = partial(Transfer, common, serving.coordinator, copier, self.calls, throttle, progress)
         mover = Mover(common, self.register, new_transfer, progress)
         serving.coordinator.drop_lost = mover.drop_lost
         driver = Driver(common, serving, self.register, self.calls, self.ledger, progress)
@@ -86,6 +87,7 @@ class Moves(Collector):
             self._counting.cancel()
         for task in self.tasks:
             await task.close()
+        self._throttle.close()
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of membership and durability, for Prometheus."""
@@ -94,11 +96,11 @@ class Moves(Collector):
         yield metrics.SLOTS_MOVING.of(membership.slots_moving)
         yield metrics.OBJECTS_SHORT.of(self.ledger.latest.short)
 
+    async def _highest_load(self) -> float:
+        return max((await self.calls.ask_all(self.changes.nodes_up(), GetLoad(), float)).values(), default=0.0)
+
     def _trace(self, membership: Membership) -> None:
-        slots_of: dict[ReplicaSet, list[int]] = {}
-        for slot, group in enumerate(membership.groups if self._common.tracer.enabled else ()):
-            slots_of.setdefault(group, []).append(slot)
-        for group, slots in slots_of.items():
+        for group, slots in membership.slots_of.items() if self._common.tracer.enabled else ():
             entered = events.Enter(
                 slots=tuple(slots),
                 total_slots=len(membership.groups),

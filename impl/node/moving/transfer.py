@@ -1,18 +1,16 @@
-"""A receiver copies the slots that move to it. Spec: Fence, Raise and Receive of spec/tla/Membership.tla.
+"""A receiver copies the slots that move to it. Spec: Fence, Copy and HasReceived of spec/tla/Membership.tla.
 
 It asks a quorum of each slot's source, whose nodes answer only once they are in the move's epoch for good. So whatever
 was or will be decided in an earlier epoch is on one of their disks. From them it takes
 
 1. the floors, so that what was forgotten stays so, and generations go on;
 2. all parts, named by a head or not: an upload may be in progress;
-3. each path, by a full round of its register. Copying the head would not do: a proposal of an earlier epoch may still
-   be on its way, and only a higher ballot on a quorum of the target supersedes it.
+3. each path: in batches, if a quorum agrees on its head (`copier.py`), and otherwise by a full round of its register.
 
 Nothing of this is recorded. After an error it goes on where it was; after a restart it begins again, and keeps parts.
 """
 
-import asyncio
-from collections.abc import Collection
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -20,6 +18,7 @@ from impl.errors import NeverWritten, NotReady, PeerError
 from impl.model import VIRGIN, Register
 from impl.node.life.wiring import Common
 from impl.node.moving.calls import Calls, CheckPart, Floors, GetFloors, ListParts, ListPaths, Paths, Progress, outcomes
+from impl.node.moving.copier import Copier
 from impl.node.moving.throttle import Throttle
 from impl.node.request.coordinator import Coordinator
 from impl.protocol import events
@@ -28,20 +27,28 @@ from impl.protocol.read_leases import GRANT_MS
 from impl.storage.floors import raised_floor
 
 PATHS_AT_ONCE_MAX: Final = 32
+"""A larger batch would be a little cheaper, but clients wait while a node handles it (ci/bench/replacing.py)."""
 SLOTS_AT_ONCE: Final = 16
-PATH_BYTES_MIN: Final = 16 * 1024
-"""What a path counts against the rate at least: a round costs more than its bytes."""
+PATH_BYTES_MIN: Final = 4 * 1024
+"""What a path counts against the rate at least: a page of the database."""
 
 
 class Transfer:
     """This node's share of the current move."""
 
     def __init__(
-        self, common: Common, coordinator: Coordinator, calls: Calls, throttle: Throttle, progress: Progress
+        self,
+        common: Common,
+        coordinator: Coordinator,
+        copier: Copier,
+        calls: Calls,
+        throttle: Throttle,
+        progress: Progress,
     ) -> None:
         self._common = common
         self._node_id = common.topology.node_id
         self._coordinator = coordinator
+        self._copier = copier
         self._calls = calls
         self._throttle = throttle
         self._progress = progress
@@ -50,12 +57,12 @@ class Transfer:
         self._sources = {
             slot: group.source for slot, group in enumerate(membership.groups) if self._node_id in receivers(group)
         }
-        self._slots_of: dict[str, tuple[int, ...]] = {}
+        self._source_sets = frozenset(self._sources.values())
+        self._slots_of: dict[str, frozenset[int]] = {}
         self._fenced_s = 0.0
         self._without_parts = list(self._sources)
         self._after: str | None = ""
         self._copied: set[str] = set()
-        self._limit = asyncio.Semaphore(PATHS_AT_ONCE_MAX)
 
     async def run(self) -> None:
         """Copy what is left. Raises AmberioError, also if the move is paused or over."""
@@ -81,13 +88,13 @@ class Transfer:
             raise NotReady("the move is paused, or was abandoned")
 
     def _check_quorums(self, answered: Collection[str], failures: list[str]) -> None:
-        if self._node_id not in answered or not all(each.is_quorum(answered) for each in set(self._sources.values())):
+        if self._node_id not in answered or not all(each.is_quorum(answered) for each in self._source_sets):
             raise NotReady(f"too few nodes say what they hold: {'; '.join(failures)}")
 
     async def _take_floors(self) -> None:
         """Also finds out whom to ask. That includes this node, whose rows from before now lack the floors."""
         slots_of = {
-            node: tuple(slot for slot, source in self._sources.items() if node in (self._node_id, *source.nodes))
+            node: frozenset(slot for slot, source in self._sources.items() if node in (self._node_id, *source.nodes))
             for node in self._common.topology.nodes
         }
         asked = {node: self._calls.ask(node, GetFloors(slots), Floors) for node, slots in slots_of.items() if slots}
@@ -103,7 +110,7 @@ class Transfer:
     async def _take_parts(self, slots: Collection[int]) -> None:
         here: set[tuple[int, str]] = set()
         for node, held in self._slots_of.items():
-            wanted = tuple(slot for slot in held if slot in slots)
+            wanted = held.intersection(slots)
             if wanted and node != self._node_id:
                 for part in await self._calls.ask(node, ListParts(wanted), list[tuple[int, str]]):
                     if part not in here:
@@ -115,8 +122,9 @@ class Transfer:
         self._check_wanted()
         parts = self._common.parts
         if await parts.missing(slot, [digest]):
-            chunks = await self._get_part(node, slot, digest)
-            await parts.put(slot, digest, chunks)
+            async with self._throttle.batch():
+                chunks = await self._get_part(node, slot, digest)
+                await parts.put(slot, digest, chunks)
             self._progress.size_bytes += sum(map(len, chunks))
             await self._throttle.spend(sum(map(len, chunks)))
 
@@ -131,22 +139,33 @@ class Transfer:
 
     async def _take_paths(self, after: str) -> str | None:
         """Copy the next paths, as far as all pages go; returns where that is, None at the end."""
-        asked = {node: self._calls.ask(node, ListPaths(slots, after), Paths) for node, slots in self._slots_of.items()}
-        pages, failures = await outcomes(asked)
+        async with self._throttle.batch():
+            pages, failures = await outcomes(
+                {node: self._calls.ask(node, ListPaths(slots, after), Paths) for node, slots in self._slots_of.items()}
+            )
         self._check_quorums(pages, failures)
         until = min((end for _, end in pages.values() if end is not None), default=None)
-        paths = {path for listed, _ in pages.values() for path in listed if until is None or path <= until}
-        _, failures = await outcomes({path: self._take_path(path) for path in sorted(paths - self._copied)})
+        listed = {path for paths, _ in pages.values() for path in paths if until is None or path <= until}
+        paths, fenced = sorted(listed - self._copied), {node: self._slots_of[node] for node in pages}
+        failures = []
+        for first in range(0, len(paths), PATHS_AT_ONCE_MAX):
+            failures += await self._take_batch(paths[first : first + PATHS_AT_ONCE_MAX], fenced)
         if failures:
             raise NotReady(f"{len(failures)} paths are not copied, such as {failures[0]}")
         return until
 
-    async def _take_path(self, path: str) -> None:
-        async with self._limit:
+    async def _take_batch(self, paths: Sequence[str], fenced: Mapping[str, Collection[int]]) -> list[str]:
+        """Returns a line for each path that is not copied."""
+        self._check_wanted()
+        async with self._throttle.batch():
+            heads = await self._copier.copy(paths, fenced)
             self._check_wanted()
-            head = await self._coordinator.receive(path)
-            size_bytes = sum(len(version.body or b"") for version in head.versions) if head else 0
-            self._copied.add(path)
-            self._progress.paths += 1
-            self._progress.size_bytes += size_bytes
-            await self._throttle.spend(max(size_bytes, PATH_BYTES_MIN))
+            rounds = {path: self._coordinator.receive(path) for path in paths if path not in heads}
+            chosen, failures = await outcomes(rounds)
+        heads |= chosen
+        sizes = [sum(len(version.body or b"") for version in head.versions) if head else 0 for head in heads.values()]
+        self._copied.update(heads)
+        self._progress.paths += len(heads)
+        self._progress.size_bytes += sum(sizes)
+        await self._throttle.spend(sum(max(size_bytes, PATH_BYTES_MIN) for size_bytes in sizes))
+        return failures

@@ -124,6 +124,11 @@ class Coordinator:
         self.drop_lost: Callable[[str], Awaitable[None]]
         self.on_deleted: Callable[[str, Ballot], None] = lambda path, ballot: None
 
+    @property
+    def reply_epoch(self) -> int:
+        """Replies count only while this is what it was when they were asked for."""
+        return self._reply_epoch
+
     def forget_replies(self) -> None:
         """Ignore all replies so far: a node lost its disk, and may have sent some of them (spec: Meet)."""
         self._reply_epoch += 1

@@ -8,8 +8,9 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from impl.errors import AmberioError
-from impl.model import ReplicaSet, joint
-from impl.protocol.membership import Member, Membership, advanced, finished, founded, goal, wanting
+from impl.model import NO_BALLOT, VIRGIN, Ballot, Register, ReplicaSet, joint
+from impl.protocol.membership import Member, Membership, advanced, agreed_on, finished, founded, goal, on_copy, wanting
+from impl.protocol.messages import State
 from impl.protocol.placement import Site, place
 
 
@@ -64,3 +65,19 @@ def test_what_cannot_work_is_refused_with_the_reason(dead: int, factor: int, quo
     now = cluster(3)
     with pytest.raises(AmberioError, match=reason):
         wanting(now, [replace(member, state="dead") for member in now.members[:dead]], factor, quorum)
+
+
+@pytest.mark.parametrize(
+    ("own", "is_floor", "is_taken"),
+    [((0, 0), True, True), ((9, 0), True, True), ((4, 3), False, True), ((9, 5), False, True), ((6, 3), False, False)],
+)
+def test_a_copy_breaks_no_promise_but_that_of_a_floor(own: tuple[int, int], is_floor: bool, is_taken: bool) -> None:
+    def ballot(number: int) -> Ballot:
+        return Ballot(number, "a") if number else NO_BALLOT
+
+    states = {"a": State(ballot(7), ballot(5), None), "b": State(ballot(8), ballot(5), None)}
+    agreed = agreed_on(2, "read", ReplicaSet(tuple("abc"), 2), states, "a")
+    assert agreed is not None
+    register = Register(ballot(own[0]), ballot(own[1]))
+    step = on_copy(register, register if is_floor else VIRGIN, "path", agreed)
+    assert step.register == (Register(ballot(max(8, own[0])), ballot(5)) if is_taken else register)

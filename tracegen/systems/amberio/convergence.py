@@ -24,7 +24,7 @@ IN_HEAD_BYTES_MAX: Final = 64 * 1024
 """A larger body is a file of its own, named by its SHA-256, if it was sent in one piece of up to PIECE_BYTES_MAX."""
 PIECE_BYTES_MAX: Final = 8 * 1024 * 1024
 
-HOLDS: Final = frozenset(("Accept", "Claim", "Adopt", "Rejoin", "Restart"))
+HOLDS: Final = frozenset(("Accept", "Claim", "Adopt", "Copy", "Rejoin", "Restart"))
 """Events after which a replica holds the head that they contain."""
 LETS_GO: Final = frozenset(("Collect", "Drop"))
 NAMES_REPLICAS: Final = frozenset(("Claim", "Prepare", "Read"))

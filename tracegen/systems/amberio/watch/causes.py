@@ -18,6 +18,7 @@ _PAIRS: Final[dict[tuple[type, type], tuple[tuple[str, ...], tuple[str, ...]]]] 
         ("read", "ballot", "generation"),
         ("read", "was_accepted", "was_generation"),
     ),
+    (events.Copy, events.Report): (("read", "ballot", "generation"), ("read", "was_accepted", "was_generation")),
     (events.Refuse, events.Prepare): (("ballot",), ("ballot",)),
     (events.Refuse, events.Propose): (("ballot",), ("ballot",)),
     (events.Refuse, events.Claim): (("ballot",), ("ballot",)),
@@ -92,7 +93,10 @@ _OF_THE_ARCHIVE: Final = frozenset(
     (events.Look, events.Ship, events.Shipped, events.Confirm, events.Settle, events.Doubt, events.Answer)
 )
 _CAUSE_EACH_COUNTED: Final = frozenset(
-    (events.Propose, events.Acknowledge, events.Read, events.Collect, events.Gather, events.Back, events.Rejoin)
+    (
+        *(events.Propose, events.Acknowledge, events.Read, events.Collect),
+        *(events.Gather, events.Back, events.Rejoin, events.Copy),
+    )
 )
 
 
@@ -131,7 +135,7 @@ class Causes:
                 return f"causes: {cause.id} is of another node"
             if getters[0](event) != getters[1](cause):
                 return f"carries: {cause.id} says something else"
-        if kind is events.Read or kind is events.Collect:
+        if kind in (events.Read, events.Collect, events.Copy):
             if not self._named.isdisjoint(named):
                 return f"causes: a {kind.__name__} before it has named one of them"
             self._named.update(named)

@@ -17,6 +17,8 @@ class Register(lost.Register, Protocol):
 
     def regroup(self, replicas: Collection[str], preferred: str, write_quorum: int) -> None: ...
 
+    def not_adoptable(self, event: events.Copy) -> str: ...
+
 
 def _write_size(replicas: int, quorum: int) -> int:
     return quorum
@@ -59,11 +61,19 @@ class Epochs:
         self._view = dict.fromkeys(register.nodes, self._first)
         self._began = dict(self._view)
         self._gathered = dict(self._view)
+        self._views = {event.epoch: event for event in entered}
+        self._reports = {event.id: event for event in behaviour if type(event) is events.Report}
+        self._copied: dict[str, int] = {}
         self._out: set[str] = set()
         self._owed: set[tuple[int, Any]] = set()
 
     def actions(self) -> dict[type, lost.Action]:
-        return {events.Enter: self._enter, events.Receive: self._receive, events.Drop: self._drop}
+        return {
+            events.Enter: self._enter,
+            events.Copy: self._copy,
+            events.Receive: self._receive,
+            events.Drop: self._drop,
+        }
 
     def broken(self, event: Any, kind: type) -> str:
         """The rule that the event breaks, or "" once the register is ready for it."""
@@ -116,11 +126,41 @@ class Epochs:
         is_finished = event.epoch > before.epoch and set(event.source) == set(before.target)
         return "HaveReceived(view[n])" if is_finished and not set(before.target) <= done.union(before.source) else ""
 
+    def _copy(self, event: events.Copy) -> str:
+        register, node, moving = self._register, event.node, self._views[event.move]
+        if wrong := register.not_adoptable(event):
+            return wrong
+        ballot, promised = event.ballot or (), event.promised or ()
+        if node not in moving.target:
+            return "n \\in moving.target.replicas"
+        source = replace(moving, target=moving.source, target_quorum=moving.source_quorum)
+        if not _is_quorum(source, event.counted, _read_size, _write_size):
+            return "Cardinality(Copy_counted(e)) >= BothSize(moving.source)"
+        if any(self._view[replica].epoch < event.move for replica in event.counted):
+            return "view[r].epoch >= Copy_move(e)"
+        if (event.was_accepted or ()) > ballot:
+            return "accepted[n] <= b"
+        if promised < max(ballot, event.was_promised or ()):
+            return "Copy_promised(e) >= Max(b, promised[n])"
+        if any((self._reports[cause].was_promised or ()) > promised for cause in event.cause):
+            return "HasPromiseOf(r, e)"
+        if missed := self._uncovered(event.move, promised):
+            return f"IsCovered(epoch, Copy_promised(e)): not {missed}"
+        register.state[node] = (promised, ballot, register.proposed[ballot][0])
+        self._copied[node] = event.move
+        return ""
+
     def _receive(self, event: events.Receive) -> str:
         self._out.discard(event.node)
-        covered = max(self._register.state.get(event.node, ((), ()))[1], self._forgotten)
-        missed = sorted(ballot for epoch, ballot in self._owed if epoch < event.move and ballot > covered)
-        return f"Supersedes(n, Receive_move(e)): not {missed[-1]}" if missed else ""
+        if self._copied.get(event.node) == event.move:
+            return ""
+        missed = self._uncovered(event.move, self._register.state.get(event.node, ((), ()))[1])
+        return f"Supersedes(n, Receive_move(e)): not {missed}" if missed else ""
+
+    def _uncovered(self, move: int, ballot: Any) -> Any:
+        """The highest proposal from before the move that is above this ballot, and not forgotten; None if none is."""
+        covered = max(ballot, self._forgotten)
+        return max((owed for epoch, owed in self._owed if epoch < move and owed > covered), default=None)
 
     def _drop(self, event: events.Drop) -> str:
         self._register.state.pop(event.node, None)

@@ -165,6 +165,19 @@ class Receive(OfAllPaths, tag=True, gc=False, kw_only=True):
     move: int
 
 
+class Copy(Found, tag=True, gc=False, kw_only=True):
+    move: int
+    read: str
+    counted: tuple[str, ...]
+    ballot: Ballot
+    promised: Ballot
+    generation: int
+    etag: str | None
+    deleted: bool
+    versions: tuple[int, ...]
+    write_id: str | None
+
+
 class Drop(Event, tag=True, gc=False, kw_only=True):
     pass
 
@@ -337,6 +350,7 @@ AnyLine = (
     | AnyRegisterLine
     | Enter
     | Receive
+    | Copy
     | Drop
     | Look
     | Ship

@@ -6,7 +6,7 @@ from typing import Any, Final
 from tracegen.systems.amberio.watch import events
 
 GRANT_MS: Final = 1100
-_CHANGES: Final = frozenset((events.Accept, events.Claim, events.Adopt, events.Rejoin))
+_CHANGES: Final = frozenset((events.Accept, events.Claim, events.Adopt, events.Copy, events.Rejoin))
 
 
 class Grants:

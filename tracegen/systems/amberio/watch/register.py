@@ -317,6 +317,16 @@ class Register:
         return ""
 
     def adopt(self, event: events.Adopt) -> str:
+        if wrong := self.not_adoptable(event):
+            return wrong
+        node, ballot = event.node, event.ballot or _NONE
+        if not self.state.get(node, NO_REPLY)[0] <= ballot:
+            return "promised[r] <= b"
+        self.state[node] = (ballot, ballot, self.proposed[ballot][0])
+        return ""
+
+    def not_adoptable(self, event: events.Adopt | events.Copy) -> str:
+        """The rule that is broken by a head that is taken from another replica, apart from promises; or ""."""
         if wrong := self._other_state(event):
             return wrong
         node, ballot = event.node, event.ballot or _NONE
@@ -327,12 +337,7 @@ class Register:
             return f"Adopt_generation, _etag, _deleted, _versions(e) = proposed[..].head: {head[:EVENT_FIELDS]}"
         if event.write_id != (head[-1][-1] if head[-1] else None):
             return "Adopt_write_id(e) = LastWrite(proposed[..].head)"
-        if not self.may_vote(node):
-            return "MayVote(r)"
-        if not self.state.get(node, NO_REPLY)[0] <= ballot:
-            return "promised[r] <= b"
-        self.state[node] = (ballot, ballot, head)
-        return ""
+        return "" if self.may_vote(node) else "MayVote(r)"
 
     def collect(self, event: events.Collect) -> str:
         if wrong := self._other_state(event):
