@@ -80,4 +80,5 @@ nav:
       - Performance: performance.md
       - What is proved: evidence.md
       - Decisions: decisions.md
+      - Storage engines: engines.md
       - Bit rot: bit-rot.md

@@ -6,6 +6,7 @@ can replace each. SQLite is the one exception: it has its own interface, APSW's 
 
 import asyncio
 import contextlib
+import errno
 import os
 import random
 import secrets
@@ -67,6 +68,14 @@ class Disk(Protocol):
     def move(self, file: Path, to: Path) -> None: ...
     def names(self, directory: Path) -> list[str]:
         """The names of the files in a directory, sorted; none if it does not exist."""
+        ...
+
+    def names_below(self, directory: Path) -> list[str]:
+        """The relative paths of all files at any depth, sorted; none if it is not a directory. Raises OSError."""
+        ...
+
+    def remove_if_empty(self, directory: Path) -> bool:
+        """Delete an empty directory; True if it is gone. A power cut may bring it back. Raises OSError."""
         ...
 
     def remove(self, file: Path) -> None:
@@ -145,12 +154,32 @@ class RealDisk:
     def move(self, file: Path, to: Path) -> None:
         to.parent.mkdir(parents=True, exist_ok=True)
         file.replace(to)
+        if to.is_dir():
+            _forget_directories()
 
     def names(self, directory: Path) -> list[str]:
         try:
             return sorted(file.name for file in directory.iterdir())
         except FileNotFoundError:
             return []
+
+    def names_below(self, directory: Path) -> list[str]:
+        def fail(error: OSError) -> None:
+            if not isinstance(error, FileNotFoundError | NotADirectoryError):
+                raise error
+
+        start = len(f"{directory}/")
+        return sorted(f"{at}/{name}"[start:] for at, _, names in os.walk(directory, onerror=fail) for name in names)
+
+    def remove_if_empty(self, directory: Path) -> bool:
+        try:
+            directory.rmdir()
+        except OSError as error:
+            if error.errno not in (errno.ENOENT, errno.ENOTEMPTY):
+                raise
+            return error.errno == errno.ENOENT
+        _forget_directories()
+        return True
 
     def remove(self, file: Path) -> None:
         file.unlink()
@@ -203,6 +232,12 @@ def _keep_names(directory: Path) -> None:
 def _keep_name(directory: Path) -> None:
     """Once per process, sync the parent of this directory."""
     _sync_directory(directory.parent)
+
+
+def _forget_directories() -> None:
+    """A directory is gone: one that is made in its place must be synced again."""
+    _keep_names.cache_clear()
+    _keep_name.cache_clear()
 
 
 def _sync_directory(directory: Path) -> None:

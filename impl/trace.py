@@ -1,6 +1,6 @@
 """Writes trace events: one NDJSON file for each incarnation of a node, consistent with the state that they describe.
 
-There are two kinds. A *durable* event (an acceptor's step) is inserted in the same SQLite transaction as the register
+There are two kinds. A *durable* event (an acceptor's step) is inserted in the same transaction as the register
 that it changed (`impl/storage/registers.py`), and gets its line once the transaction is on disk. A *volatile* event
 gets its line when it happens. The event loop writes all lines, so one counter numbers them without gaps, and `flush`
 writes them out before any message or answer that depends on them.

@@ -219,7 +219,8 @@ class _Run:
                 self._notify("waiting until all replicas hold the same")
                 self._problems += await await_convergence(held, flush_traces)
                 is_plain = self._scenario.workload.encryption == "off"  # or the digests of parts are unknown
-                if is_plain and not self._scenario.archive.evict_above_bytes:
+                has_files = self._scenario.cluster.engine != "memory"
+                if is_plain and has_files and not self._scenario.archive.evict_above_bytes:
                     self._problems += held.lacking(self._recorder.recorded(), places.disks)[:ACCUSATIONS_MAX]
         self._problems[:0] = self._cluster.unexpected_deaths()  # the cause comes before its effects
 

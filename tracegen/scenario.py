@@ -75,6 +75,7 @@ class ClusterShape:
 
     - `heal_every_s`: the pause between a node's searches for heads that it has missed; 0: it never searches.
     - `disks_per_node`: if a node has several disks, a disk fault affects only one of them.
+    - `engine`: the nodes' `storage.engine`. With "memory", each kill loses a disk; not in the simulator.
     - `parts_grace_s`: how long no head must have named a part before it is collected; 0: the server's default.
     - `slots`: the number of slots; 0: the backend's default. Paths of one slot share identical parts.
     - `tombstone_grace_s`: the least age at which tombstones are collected, which also sets how often a node looks for
@@ -104,6 +105,7 @@ class ClusterShape:
     apis: str = "one"
     spares: int = 0
     changes: str = "none"
+    engine: str = "sqlite"
 
     def rack_of(self, node: str) -> str:
         """A rack has the name of its first node."""
@@ -379,6 +381,7 @@ def _cluster(reader: TableReader) -> ClusterShape:
         drill=reader.choice("drill", "none", ("none", *DRILLS) if nodes >= 3 else ("none",)),
         spares=reader.integer("spares", 0, 0, max(0, nodes - factor)),
         changes=reader.text("changes", "none"),
+        engine=reader.choice("engine", "sqlite", ("sqlite", "memory", "files")),
         apis=reader.choice("apis", "one", ("one", "mixed", "iam")),
     )
     reader.finish()

@@ -8,6 +8,7 @@ BENCHMARKS = (
     "histories",
     "certificate",
     "server",
+    "engines",
     "memory",
     "iam",
     "catalog",

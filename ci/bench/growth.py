@@ -19,7 +19,7 @@ from ci.bench.server import keys, measure
 from impl.model import Applied, Ballot, Head, Register, slot_of
 from impl.storage.layout import Layout
 from impl.storage.sqlite import database
-from impl.storage.sqlite.rows import row_of
+from impl.storage.sqlite.rows import PUT, Row, row_of
 
 BODY_BYTES = 100
 AT_ONCE = 20_000
@@ -94,12 +94,12 @@ def _fill(file: Path, paths: list[str]) -> None:
     etag = hashlib.sha256(body).hexdigest()[:32]
     for first in range(0, len(paths), AT_ONCE):
         rows = [_row(path, body, etag) for path in paths[first : first + AT_ONCE]]
-        database.commit(connection, partial(database.write, connection, rows, [], 0))
+        database.commit(connection, partial(connection.executemany, PUT, rows))
         database.copy_back(connection)
     connection.close()
 
 
-def _row(path: str, body: bytes, etag: str) -> database.Row:
+def _row(path: str, body: bytes, etag: str) -> Row:
     recent = (Applied(f"write-{path}", 1, etag, len(body), False),)
     head = Head(1, False, etag, len(body), "application/octet-stream", 1_700_000_000_000, body, (), recent)
     return row_of(path, slot_of(path), Register(Ballot(2, "n1"), Ballot(0, "n1"), head))

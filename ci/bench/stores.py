@@ -56,13 +56,19 @@ rgw frontends = beast endpoint=127.0.0.1:{s3} tcp_nodelay=1
 
 
 @contextmanager
-def amberio(home: Path, nodes: int, *, trace: bool = False, limits: str = "") -> Iterator[Target]:
+def amberio(
+    home: Path, nodes: int, *, trace: bool = False, limits: str = "", engine: str = "sqlite"
+) -> Iterator[Target]:
     home.mkdir(parents=True, exist_ok=True)
     keys = home / "keys.yaml"
     keys.touch(0o600)
     keys.write_text(json.dumps({"keys": [{"access_key_id": KEY_ID, "secret": SECRET}]}))
     with cluster.amberio(
-        nodes, home, trace=trace, limits=limits, more=f's3: {{credentials_file: "{keys}"}}\n'
+        nodes,
+        home,
+        trace=trace,
+        limits=limits,
+        more=f's3: {{credentials_file: "{keys}"}}\nstorage: {{engine: {engine}}}\n',
     ) as target:
         yield _with_bucket(target)
 

@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from ci.fuzz import encryption_and_queries, rules
+from ci.fuzz import encryption_and_queries, rules, storage
 from impl.access import policy
 from impl.access.auth import Payload, PayloadKind
 from impl.access.iam.account import Account
@@ -334,4 +334,5 @@ TARGETS: Final = (
     Target("select", encryption_and_queries.query, encryption_and_queries.OF_QUERIES),
     Target("policy", _policy, _of_policies()),
     Target("iam", _iam_call, _of_iam_calls()),
+    Target("storage", storage.run, storage.SEEDS),
 )

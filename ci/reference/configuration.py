@@ -167,6 +167,13 @@ MEANINGS: Final = {
         "uploads_bytes_max": "memory for uploads under way",
         "downloads_bytes_max": "memory for downloads under way",
     },
+    "storage": {
+        "engine": "what keeps the metadata and small bodies ([how to choose](engines.md)); nodes may differ",
+        "path": "a node without `disks` keeps its data in the directory `NODE_ID` below this one",
+        "memory_bytes_max": "how much the engine `memory` holds, bodies included; then it is a full disk",
+    },
+    "storage_backend": {"": "another name of `storage.engine`"},
+    "storage_root": {"": "another name of `storage.path`"},
     "healing": {
         "enabled": "fetch from other replicas what this node has missed",
         "every_s": "seconds between two comparisons with the others",
@@ -342,7 +349,7 @@ def json_schema() -> dict[str, Any]:
             empty = {"type": "array", "items": _mapping()} if section.endswith("[]") else _mapping()
             child = parent["properties"].setdefault(section.removesuffix("[]"), empty)
             parent = child.get("items", child)
-        described = {"description": MEANINGS[sections[0]][name.partition(".")[2]], **field.schema}
+        described = {"description": MEANINGS[name.partition(".")[0]][name.partition(".")[2]], **field.schema}
         if key == "NODE":
             parent["additionalProperties"] = described
         else:

@@ -11,9 +11,11 @@ from zipfile import BadZipFile, ZipFile
 from impl.config.settings import NodeSettings
 from impl.doors import RealDisk
 from impl.errors import ConfigError
-from impl.storage.layout import DATABASE, LOCK, Lock
+from impl.storage.engines import ENGINES
+from impl.storage.layout import LOCK, Lock
 
 STAGING: Final = "restoring"
+_PLACES: Final = frozenset(kind.place for kind in ENGINES.values() if kind.is_durable)
 _NO_DATA: Final = frozenset({LOCK, STAGING, "lost+found"})
 
 OnFile = Callable[[int], None]
@@ -40,7 +42,7 @@ def new_file(file: Path) -> Iterator[BinaryIO]:
 def back_up(node: NodeSettings, file: Path, on_file: OnFile) -> None:
     """Write the backup. Raises ConfigError if the node runs or has no data, and OSError."""
     for disk in node.disks:
-        if not (disk.path / DATABASE).exists():
+        if not any((disk.path / place).exists() for place in _PLACES):
             raise ConfigError(f"{disk.path} has no data; run this on the machine of {node.node_id}")
         if file.resolve().is_relative_to(disk.path.resolve()):
             raise ConfigError(f"{file} is within {disk.path}; write the backup elsewhere")
@@ -66,7 +68,7 @@ def restore(node: NodeSettings, file: Path, on_file: OnFile) -> None:
         _unpack(node, file, on_file)
         os.sync()
         for number, disk in enumerate(node.disks):
-            for each in sorted((disk.path / STAGING / str(number)).iterdir(), key=lambda each: each.name == DATABASE):
+            for each in sorted((disk.path / STAGING / str(number)).iterdir(), key=lambda each: each.name in _PLACES):
                 each.rename(disk.path / each.name)
                 RealDisk().keep_names(disk.path)
 

@@ -31,6 +31,7 @@ from impl.config.settings import (
     Settings,
     TraceSettings,
 )
+from impl.config.storage import read_root, read_storage
 from impl.config.tls import PeerTlsSettings, TlsSettings
 from impl.config.volumes import PROTOCOLS, read_volumes
 from impl.config.yaml_reader import BadYaml, read_yaml
@@ -100,12 +101,15 @@ def examine(tree: Tree, environment: Mapping[str, str], name: str, file: Path | 
 def read_settings(root: Section) -> Settings:
     """The settings that the whole tree means; faults are noted in it."""
     cluster = root.section("initial_cluster", required=True)
-    nodes = tuple(_read_node(node) for node in cluster.sections("nodes", required=True))
+    storage = root.section("storage")
+    below = read_root(root, storage)
+    nodes = tuple(_read_node(node, below) for node in cluster.sections("nodes", required=True))
     _check_nodes(cluster, nodes)
     archive = read_archive(root.section("archive"))
     return Settings(
         registry=read_registry(root.section("registry")),
         nodes=nodes,
+        storage=read_storage(root, storage, nodes),
         replication=_read_replication(cluster.section("replication"), sum(not node.is_added for node in nodes)),
         auth=AuthSettings(_read_secret(root.section("auth", required=True))),
         limits=_read_limits(root.section("limits"), len(nodes)),
@@ -130,7 +134,7 @@ def read_settings(root: Section) -> Settings:
     )
 
 
-def _read_node(node: Section) -> NodeSettings:
+def _read_node(node: Section, below: Path | None) -> NodeSettings:
     node_id = node.text("node_id")
     if node_id and not NODE_ID.fullmatch(node_id):
         node.fault("node_id", node_id, "use 1 to 32 letters, digits, '-' or '_'")
@@ -140,8 +144,10 @@ def _read_node(node: Section) -> NodeSettings:
     by_tls, by_grpc = node.text("tls_bind_addr", ""), node.text("grpc_bind_addr", "")
     disks = tuple(
         DiskSettings(disk.path("path") or Path(), disk.number("weight", 1.0, above=0.0))
-        for disk in node.sections("disks", required=True)
+        for disk in node.sections("disks", required=below is None)
     )
+    if not disks and below is not None:
+        disks = (DiskSettings(below / node_id),)
     if len(disks) > DISKS_MAX:
         node.fault("disks", f"a list of {len(disks)}", f"at most {DISKS_MAX} disks make a node")
     paths = [str(disk.path) for disk in disks]

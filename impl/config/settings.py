@@ -99,6 +99,13 @@ class Limits(HttpLimits, frozen=True):
         return msgspec.convert(msgspec.structs.asdict(self), HttpLimits)
 
 
+class StorageSettings(msgspec.Struct, frozen=True):
+    """Which engine keeps the registers (impl/storage/engines.py); `memory` holds `memory_bytes_max` in all."""
+
+    engine: str = "sqlite"
+    memory_bytes_max: int = 1024**3
+
+
 class TraceSettings(msgspec.Struct, frozen=True):
     """Whether the node writes its trace, and into which directory."""
 
@@ -198,6 +205,7 @@ class Settings(msgspec.Struct, frozen=True):
     logging: LoggingSettings
     routes: Mapping[str, Address]
     s3: S3Settings = S3Settings()
+    storage: StorageSettings = StorageSettings()
     access: AccessSettings = AccessSettings()
     native: NativeSettings = NativeSettings()
     monitoring: MonitoringSettings = MonitoringSettings()

@@ -1,9 +1,9 @@
-"""What an engine is: the part of a disk's store that keeps bytes, and knows no rules.
+"""What an engine is: the part of a disk's store that keeps bytes, and knows no rules (docs/engines.md).
 
 Group commit, the cache, the numbering of events, floors, lives and marks are above this interface, once for all
 engines. They hand an engine each transaction as a `Batch` of plain values.
 
-There are two ways to write one. `keyvalue.py` makes an engine of any atomic, durable map from text to bytes; `memory`
+There are two ways to write one. `keyvalue/` makes an engine of any atomic, durable map from text to bytes; `memory`
 and `files` are such maps. An engine that answers queries from indexes of its own implements `Engine`, as `sqlite` does.
 
 All methods block. Unless stated otherwise they raise only these:

@@ -6,6 +6,8 @@ registers.db      every register of this node (registers.py), with its -wal and 
 registers.db.format-<n>.backup    a copy from before a migration (migrate.py)
 registers.db.damaged              set aside, as nobody can know what is missing (impl/node/life/opening.py)
 registers.db.rotten               in a cluster of one node, a copy from before rotten pages were left out (mending.py)
+files/            in place of registers.db, with the engine `files` (files.py); set aside in the same way
+incarnation       all that the engine `memory` keeps here (memory.py)
 slots/<slot>/parts/<digest>       the parts of bodies (parts.py)
 rotten/<digest>   parts that no longer matched their digest, kept for diagnosis
 """

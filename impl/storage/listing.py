@@ -14,7 +14,17 @@ SCAN_BYTES_MAX: Final = 8 * 1024 * 1024
 """The most bytes of encoded heads that one scan returns."""
 DELETIONS_MAX: Final = 10_000
 """The most deletions in one scan that are not known to be on a write quorum; so many exist only after an outage."""
+TOMBSTONE: Final = 1
+MARKER: Final = 2
+"""How a path is deleted, as far as this replica has accepted."""
 _PATH: Final = itemgetter(0)
+
+
+def deletion_of(register: Register) -> int:
+    """TOMBSTONE, MARKER, or 0 if there is an object, or nothing is accepted."""
+    if register.is_tombstone:
+        return TOMBSTONE
+    return MARKER if register.accepted and register.head is not None and register.head.marker else 0
 
 
 def merged(pages: Sequence[Rows], limit: int) -> Rows:

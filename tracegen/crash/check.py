@@ -15,10 +15,10 @@ from impl.model import Register, slot_of
 from impl.storage.layout import Layout
 from impl.storage.sqlite import migrate
 from tracegen.crash.witness import Owed, Witness
-from tracegen.crash.workload import CONFIGURATION, PATHS, Store, open_archive
+from tracegen.crash.workload import CONFIGURATION, FORGOTTEN, PATHS, Store, open_archive
 
 
-async def faults(directory: Path, witness: Witness, owed: Owed) -> list[str]:
+async def faults(directory: Path, engine: str, witness: Witness, owed: Owed) -> list[str]:
     """All faults of this data directory, given what had been acknowledged. The directory is modified."""
     if (fault := _backup_fault(directory, witness)) is not None:
         return [fault]
@@ -26,7 +26,7 @@ async def faults(directory: Path, witness: Witness, owed: Owed) -> list[str]:
     if configuration != CONFIGURATION and (owed.is_configured or configuration is not None):
         return ["the cluster's configuration is not there, or not whole"]
     try:
-        store = Store(directory)
+        store = Store(directory, engine)
     except AmberioError as error:
         return [f"the store does not open: {error}"]
     try:
@@ -44,7 +44,7 @@ async def _faults(store: Store, witness: Witness, owed: Owed) -> AsyncIterator[s
     if (first := await store.registers.reserve_rounds(1)) <= owed.rounds:
         yield f"round {first} is given out again, after {owed.rounds}"
     listed = dict((await store.registers.scan("", None, 1000)).registers)
-    if unknown := listed.keys() - set(PATHS):
+    if unknown := listed.keys() - {*PATHS, FORGOTTEN}:
         yield f"paths are there that nobody wrote: {unknown}"
     parts = dict(
         zip(witness.parts, await asyncio.gather(*(_part(store, *part) for part in witness.parts)), strict=True)

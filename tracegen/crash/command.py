@@ -25,11 +25,14 @@ def crash_command(
         str | None,
         typer.Option(help="Break the server with this mutant first; then something must be found."),
     ] = None,
+    engine: Annotated[
+        str | None, typer.Option(help="Only this storage engine.", show_default="each that is durable")
+    ] = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object and nothing else.")] = False,
 ) -> None:
     """Record what the storage code does to its disk, and start it on what a crash may leave of that.
 
-    Each seed is two short workloads on one node's disk: on a new one, and on one whose data is migrated first. Every
+    Each seed is a short workload on a new disk for each engine, and one on a disk whose data is migrated first. Every
     write, sync, rename and removal is seen, SQLite's too; it needs FUSE. What was answered must be there after each
     crash, and nothing may be half written.
 
@@ -40,7 +43,7 @@ def crash_command(
     try:
         if mutant is not None:
             catalogue.changes_of([mutant])
-        outcome = asyncio.run(_test(parse_seeds(seeds or ("1..20" if mutant else "1..3")), mutant))
+        outcome = asyncio.run(_test(parse_seeds(seeds or ("1..20" if mutant else "1..3")), mutant, engine))
     except HarnessError as error:
         echo(f"tracegen: {error}", err=True)
         raise typer.Exit(2) from None
@@ -52,31 +55,36 @@ def crash_command(
     raise typer.Exit(0 if is_found == (mutant is not None) else 1)
 
 
-async def _test(seeds: tuple[int, ...], mutant: str | None) -> "list[Outcome]":
+async def _test(seeds: tuple[int, ...], mutant: str | None, only: str | None) -> "list[Outcome]":
+    from impl.storage.engines import ENGINES
     from tracegen.backend.sim.node import quiet_logs
     from tracegen.crash.run import try_seed
 
+    durable = [name for name, kind in ENGINES.items() if kind.is_durable]
+    if only is not None and only not in durable:
+        raise HarnessError(f"--engine is {only!r}; use one that is durable: {', '.join(durable)}")
+    workloads = [(engine, False) for engine in durable] + [("sqlite", True)]
     quiet_logs()
     outcome = []
     with Progress("crash") as progress:
         for seed in seeds:
-            for is_migration in (False, True):
-                progress.notify(f"seed {seed}, {_kind(is_migration)}")
-                outcome.append(await try_seed(seed, is_migration, mutant, is_first_enough=mutant is not None))
+            for engine, is_migration in (each for each in workloads if only in (None, each[0])):
+                progress.notify(f"seed {seed}, {_kind(engine, is_migration)}")
+                outcome.append(await try_seed(seed, is_migration, mutant, mutant is not None, engine))
                 if mutant is not None and outcome[-1].faults:
                     return outcome
     return outcome
 
 
-def _kind(is_migration: bool) -> str:
-    return "a migration" if is_migration else "a new disk"
+def _kind(engine: str, is_migration: bool) -> str:
+    return "a migration" if is_migration else f"a new disk of {engine}"
 
 
 def _lines(tested: "Outcome") -> list[str]:
     verdict = f"{len(tested.faults)} FAULTS" if tested.faults else "all is there"
     lines = [
-        f"seed {tested.seed}, {_kind(tested.is_migration)}: {tested.calls} calls, {tested.crashes:,} crashes, "
-        f"{tested.states:,} different states tried: {verdict}"
+        f"seed {tested.seed}, {_kind(tested.engine, tested.is_migration)}: {tested.calls} calls, "
+        f"{tested.crashes:,} crashes, {tested.states:,} different states tried: {verdict}"
     ]
     for fault in tested.faults[:SHOWN_MAX]:
         lines += [f"  {fault.says}", f"    after a crash before {fault.before}, which left {fault.left}"]

@@ -48,28 +48,31 @@ class Outcome(msgspec.Struct):
     crashes: int
     states: int
     faults: list[Fault]
+    engine: str
 
 
-async def try_seed(seed: int, is_migration: bool, mutant: str | None = None, is_first_enough: bool = False) -> Outcome:
+async def try_seed(
+    seed: int, is_migration: bool, mutant: str | None = None, is_first_enough: bool = False, engine: str = "sqlite"
+) -> Outcome:
     """Run the workload of a seed, and check what crashes may leave of it. Raises HarnessError without FUSE.
 
     With a mutant, it runs in a separate process that has the mutant.
     """
     mutants = () if mutant is None else (mutant,)
     if mutants != mutants_here():
-        there = partial(call_with, mutants, _try_there, seed, is_migration, mutant, is_first_enough)
+        there = partial(call_with, mutants, _try_there, seed, is_migration, mutant, is_first_enough, engine)
         found: Outcome = await asyncio.to_thread(there)
         return found
     with tempfile.TemporaryDirectory(prefix="amberio-crash-") as directory:
-        operations, witness = await record(Path(directory), seed, is_migration)
-    tested = Outcome(seed, is_migration, len(operations), 0, 0, [])
+        operations, witness = await record(Path(directory), seed, is_migration, engine)
+    tested = Outcome(seed, is_migration, len(operations), 0, 0, [], engine)
     states: dict[object, Crash] = {}
     for crash in crashes(operations):
         tested.crashes += 1
         states[crash.image.contents()] = crash  # the last such crash, as most must be durable by then
     for crash in states.values():
         tested.states += 1
-        for text in await _faults(crash, witness):
+        for text in await _faults(crash, engine, witness):
             before = describe(operations[crash.after]) if crash.after < len(operations) else "the end"
             tested.faults.append(Fault(f"call {crash.after}, {before}", crash.left, text))
         if is_first_enough and tested.faults:
@@ -77,12 +80,12 @@ async def try_seed(seed: int, is_migration: bool, mutant: str | None = None, is_
     return tested
 
 
-def _try_there(seed: int, is_migration: bool, mutant: str | None, is_first_enough: bool) -> Outcome:
+def _try_there(seed: int, is_migration: bool, mutant: str | None, is_first_enough: bool, engine: str) -> Outcome:
     quiet_logs()
-    return asyncio.run(try_seed(seed, is_migration, mutant, is_first_enough))
+    return asyncio.run(try_seed(seed, is_migration, mutant, is_first_enough, engine))
 
 
-async def record(directory: Path, seed: int, is_migration: bool) -> tuple[Sequence[Operation], Witness]:
+async def record(directory: Path, seed: int, is_migration: bool, engine: str) -> tuple[Sequence[Operation], Witness]:
     """Run the workload, on a new disk or one in an old format. Returns its disk operations and its witness."""
     mountpoint, file = directory / "mount", directory / "operations"
     disk = MountedDisk("tracegen.crash.recording", directory / "platter", mountpoint, directory / "log", (str(file),))
@@ -92,17 +95,17 @@ async def record(directory: Path, seed: int, is_migration: bool) -> tuple[Sequen
         if is_migration:
             make_old(mountpoint / NODE, witness)
         witness.begin()
-        workload = Workload(mountpoint / NODE, witness, Random(seed))
+        workload = Workload(mountpoint / NODE, witness, Random(seed), engine)
         await workload.run(STEPS_AFTER_MIGRATION if is_migration else STEPS)
     finally:
         await disk.unmount()
     return msgspec.msgpack.decode(file.read_bytes(), type=list[Operation]), witness
 
 
-async def _faults(crash: Crash, witness: Witness) -> list[str]:
+async def _faults(crash: Crash, engine: str, witness: Witness) -> list[str]:
     directory = Path(tempfile.mkdtemp(prefix="amberio-crash-", dir=MEMORY if MEMORY.is_dir() else None))
     try:
         crash.image.write_to(directory)
-        return await faults(directory / NODE, witness, witness.owed(crash.answers))
+        return await faults(directory / NODE, engine, witness, witness.owed(crash.answers))
     finally:
         shutil.rmtree(directory)

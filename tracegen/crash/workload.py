@@ -18,13 +18,14 @@ from impl.archive.face import Archive
 from impl.cluster.registry.file import DirectoryFile
 from impl.doors import RealClock, RealDisk, RealRandom, make_directory_durably
 from impl.errors import AmberioError
-from impl.model import NO_BALLOT, Applied, Ballot, Head, PartRef, Register, slot_of
-from impl.protocol.acceptor import on_accept, on_prepare
+from impl.model import NO_BALLOT, VIRGIN, Applied, Ballot, Head, PartRef, Register, slot_of
+from impl.protocol.acceptor import Step, on_accept, on_prepare
 from impl.protocol.messages import Accept, Prepare
+from impl.storage.engines import Opening, open_engine
 from impl.storage.layout import Layout, Lock
+from impl.storage.memory import Budget
 from impl.storage.parts import PartStore
 from impl.storage.sqlite import migrate
-from impl.storage.sqlite.engine import Sqlite
 from impl.storage.sqlite.rows import row_of
 from impl.storage.steps import Decide
 from impl.storage.store import RegisterStore
@@ -33,6 +34,7 @@ from impl.trace import NoTrace
 from tracegen.crash.witness import Witness
 
 PATHS: Final = ("a", "a/b", "bucket/key", "z")
+FORGOTTEN: Final = "soon/to/be/forgotten"
 SIZES: Final = (0, 10, 3000, 20_000)
 LOG_PAGES_MAX: Final = 10
 """Small, so that SQLite runs a few checkpoints even in a short workload."""
@@ -44,15 +46,20 @@ WRITES: Final = 3
 CONFIGURATION: Final = b"what the nodes of a cluster have agreed on"
 
 
+class _ShortLogs(RealDisk):
+    log_pages_max = LOG_PAGES_MAX
+
+
 class Store:
     """What a node opens on a disk at each start: its registers and its parts."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, engine: str) -> None:
         """Open the store, as `impl.node.life.opening` does. Raises AmberioError."""
         self._lock = Lock(directory)
         try:
             layout = Layout(directory)
-            self.registers = RegisterStore(Sqlite(layout.database, log_pages_max=LOG_PAGES_MAX), CACHE_BYTES)
+            opening = Opening(_ShortLogs(), Budget(0))
+            self.registers = RegisterStore(open_engine(engine, directory, opening), CACHE_BYTES)
             if not self.registers.is_initialised:
                 self.registers.initialise(1, ())
             self.registers.begin()
@@ -78,9 +85,10 @@ async def open_archive(directory: Path) -> Archive:
 class Workload:
     """A sequence of random steps, some of which contain concurrent operations."""
 
-    def __init__(self, directory: Path, witness: Witness, chance: Random) -> None:
+    def __init__(self, directory: Path, witness: Witness, chance: Random, engine: str) -> None:
+        self._engine = engine
         self._directory = directory
-        self._open = partial(Store, directory)
+        self._open = partial(Store, directory, engine)
         self._witness = witness
         self._chance = chance
         self._store: Store
@@ -95,6 +103,8 @@ class Workload:
             *(self._discard, self._reserve, self._restart, self._fail, self._fail, self._fail_to_name),
             self._archive,
         )
+        if self._engine != "sqlite":  # there, removing a row is a write like any other
+            kinds += (self._forget, self._forget)
         for _ in range(steps):
             await self._chance.choice(kinds)()
         await self._store.close()
@@ -147,6 +157,12 @@ class Workload:
                     self._take(path, self._accept(path, bytes([self._round % 256]) * self._chance.choice(SIZES)))
                 )
         await _all(steps)
+
+    async def _forget(self) -> None:
+        """A register comes and goes, each time up to a checkpoint. Nothing is owed of it, but a store that opens."""
+        for step in (Step(Register(self._ballot()), True, None), Step(VIRGIN, True, None, forgets=True)):
+            await self._store.registers.apply(FORGOTTEN, slot_of(FORGOTTEN), partial(_decided, step))
+            await self._restart()
 
     async def _store_body(self) -> None:
         """Store the parts first, then the head that names them."""
@@ -208,6 +224,10 @@ class Workload:
     def _ballot(self) -> Ballot:
         self._round += 1
         return Ballot(self._round, "n1")
+
+
+def _decided(step: Step, found: Register) -> Step:
+    return step
 
 
 async def _all(steps: Iterable[Awaitable[None]]) -> None:

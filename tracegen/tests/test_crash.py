@@ -8,6 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from typer.testing import CliRunner
 
+from impl.storage.engines import ENGINES
 from tracegen.backend.sim.node import quiet_logs
 from tracegen.cli import app
 from tracegen.crash.recorder import ROOT, Create, Mark, Operation, Rename, Sync, Write
@@ -67,10 +68,10 @@ def test_once_all_is_synced_a_crash_leaves_one_state(asked: list[Operation]) -> 
     assert last == [tuple(files.items())]
 
 
-def tried(seed: int, is_migration: bool, mutant: str | None = None) -> Outcome:
+def tried(seed: int, is_migration: bool, mutant: str | None = None, engine: str = "sqlite") -> Outcome:
     quiet_logs()
     try:
-        return asyncio.run(try_seed(seed, is_migration, mutant, is_first_enough=True))
+        return asyncio.run(try_seed(seed, is_migration, mutant, is_first_enough=True, engine=engine))
     except HarnessError as error:
         pytest.skip(str(error))
 
@@ -78,6 +79,14 @@ def tried(seed: int, is_migration: bool, mutant: str | None = None) -> Outcome:
 @pytest.mark.parametrize("is_migration", [False, True])
 def test_the_store_starts_with_all_that_it_answered_after_any_crash(is_migration: bool) -> None:
     tested = tried(1, is_migration)
+    assert tested.faults == []
+    assert tested.states > 100
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("engine", [name for name, kind in ENGINES.items() if kind.is_durable and name != "sqlite"])
+def test_each_other_durable_engine_does_so_too(engine: str) -> None:
+    tested = tried(1, False, engine=engine)
     assert tested.faults == []
     assert tested.states > 100
 
@@ -91,7 +100,8 @@ ONLY_HERE = [name for name in catalogue.names() if catalogue.find(name).caught_b
 )
 def test_a_storage_that_does_not_sync_in_order_is_found_out(mutant: str) -> None:
     is_migration = mutant == "backup-not-synced"
-    assert any(tried(seed, is_migration, mutant).faults for seed in range(1, 21))
+    engine = next((name for name in ENGINES if mutant.startswith(f"{name}-")), "sqlite")
+    assert any(tried(seed, is_migration, mutant, engine).faults for seed in range(1, 21))
 
 
 def test_an_unknown_mutant_is_refused_with_those_that_there_are() -> None:

@@ -10,7 +10,8 @@ from ci.fuzz.targets import TARGETS, Target
 from impl.errors import DiskFull, InvalidArgument
 
 INPUTS = 3000
-EACH = [pytest.param(each, id=each.name, marks=pytest.mark.deep if each.name == "select" else ()) for each in TARGETS]
+SLOW = ("select", "storage")
+EACH = [pytest.param(each, id=each.name, marks=pytest.mark.deep if each.name in SLOW else ()) for each in TARGETS]
 
 
 @pytest.mark.parametrize("target", EACH)

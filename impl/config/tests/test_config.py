@@ -15,10 +15,12 @@ import yaml
 from impl.cluster.registry.embedded import Wanted, open_cluster
 from impl.cluster.registry.file import DirectoryFile
 from impl.cluster.registry.settings import RegistrySettings
+from impl.config import storage
 from impl.config.file import load
 from impl.config.settings import Limits, S3Settings, Settings
 from impl.errors import ConfigError
 from impl.protocol.placement import Site
+from impl.storage import engines
 
 SECRET = "0123456789abcdef"
 
@@ -482,3 +484,27 @@ def test_more_requests_have_more_memory_for_their_bodies_and_never_so_little_tha
     assert read(tmp_path, tree(1, limits={"requests_max": 4096})).limits.uploads_bytes_max == 512 * 1024 * 1024
     errors = faults(tmp_path, tree(1, limits={"uploads_bytes_max": 1000}))
     assert errors.startswith("config.yaml: limits.uploads_bytes_max is 1000: slow clients could use it up")
+
+
+def test_the_engines_that_can_be_configured_are_those_that_there_are() -> None:
+    assert tuple(engines.ENGINES) == storage.ENGINES
+
+
+@pytest.mark.parametrize(
+    "keys", [{"storage": {"engine": "files", "path": "/srv"}}, {"storage_backend": "files", "storage_root": "/srv"}]
+)
+def test_engine_and_root_of_the_storage_have_a_section_and_flat_keys(tmp_path: Path, keys: dict[str, object]) -> None:
+    whole = tree(2) | keys
+    del whole["initial_cluster"]["nodes"][1]["disks"]
+    settings = read(tmp_path, whole)
+    assert settings.storage.engine == "files"
+    assert [str(disk.path) for node in settings.nodes for disk in node.disks] == ["/data/n1", "/srv/n2"]
+
+
+def test_storage_keys_that_contradict_each_other_are_refused(tmp_path: Path) -> None:
+    whole = with_nodes(disks=[{"path": "/a"}, {"path": "/b"}])
+    whole |= {"storage": {"engine": "memory", "path": "/c"}, "storage_backend": "files", "storage_root": "/d"}
+    said = faults(tmp_path, whole)
+    assert "storage_backend is files but storage.engine is memory" in said
+    assert "storage_root is /d but storage.path is /c" in said
+    assert "storage.engine is memory but n1 has several disks" in said

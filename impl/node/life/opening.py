@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from contextlib import AbstractAsyncContextManager, ExitStack, nullcontext, suppress
+from contextlib import AbstractAsyncContextManager, ExitStack, nullcontext
 from dataclasses import dataclass
 from functools import cached_property, partial
 from pathlib import Path
@@ -23,12 +23,13 @@ from impl.node.life.birth import Uninitialised, begin_first_life, begin_life
 from impl.node.moving.record import Record
 from impl.node.request.rounds import Rounds
 from impl.protocol.membership import Membership
+from impl.storage import engines
 from impl.storage.disks import join
 from impl.storage.face import Store
-from impl.storage.layout import Layout, Lock
+from impl.storage.layout import Lock
 from impl.storage.membership import Configured
+from impl.storage.memory import Budget, MemoryDisk
 from impl.storage.reserve import RealSpace, Reserve, Room, Space
-from impl.storage.sqlite.engine import Sqlite
 from impl.storage.store import RegisterStore
 from impl.trace import FileTrace, NoTrace, Tracer, complete
 
@@ -87,10 +88,11 @@ class Doors:
 
 @dataclass(frozen=True)
 class Opened:
-    """The open resources of a node; `directories` maps a slot to the directory of its disk."""
+    """The open resources of a node; `directories` maps a slot to the directory of its disk, `bodies` holds parts."""
 
     store: Store
     directories: Sequence[Path]
+    bodies: Disk
     tracer: Tracer
     rounds: Rounds
     room: Room
@@ -111,6 +113,14 @@ class _Start:
     @property
     def me(self) -> NodeSettings:
         return self.settings.node(self.node_id)
+
+    @property
+    def is_durable(self) -> bool:
+        return engines.ENGINES[self.settings.storage.engine].is_durable
+
+    @cached_property
+    def budget(self) -> Budget:
+        return Budget(self.settings.storage.memory_bytes_max)
 
     @cached_property
     def record(self) -> Record:
@@ -149,7 +159,10 @@ async def open_node(
     room = Room({store.disk: reserve for store, reserve in zip(disks.each, reserves, strict=True)})
     await room.look()
     start.record.epochs.follow(partial(_note_copies, disks.each))
-    return Opened(store, directories, tracer, rounds, room, locks, start.record)
+    bodies = doors.disk if start.is_durable else MemoryDisk(start.budget)
+    if not start.is_durable:
+        log.warning("this node keeps its data in memory only, and loses it when it stops", life=store.life)
+    return Opened(store, directories, bodies, tracer, rounds, room, locks, start.record)
 
 
 def _note_copies(stores: Sequence[RegisterStore], membership: Membership) -> None:
@@ -159,7 +172,8 @@ def _note_copies(stores: Sequence[RegisterStore], membership: Membership) -> Non
 
 def _use_reserves(start: _Start) -> list[Reserve]:
     """Free the reserved space on the node's disks for the start."""
-    reserves = [Reserve(place.path, start.doors.space_at) for place in start.me.disks]
+    space_at = start.doors.space_at if start.is_durable else lambda _: start.budget
+    reserves = [Reserve(place.path, space_at) for place in start.me.disks]
     for reserve in reserves:
         reserve.use()
     return reserves
@@ -196,12 +210,11 @@ def _open_disks(start: _Start, undo: ExitStack, *, may_lose: bool = False) -> _O
     stores = []
     is_only_copy = start.record.epochs.current.placement.factor == 1
     for place in me.disks:
-        layout = Layout(place.path)
-        disk = start.doors.disk_at(layout.directory)
 
-        def open_store(database: Path = layout.database, disk: Disk = disk) -> RegisterStore:
+        def open_store(directory: Path = place.path) -> RegisterStore:
+            opening = engines.Opening(start.doors.disk_at(directory), start.budget, start.may_migrate)
             return RegisterStore(
-                Sqlite(database, vfs=disk.vfs, log_pages_max=disk.log_pages_max, may_migrate=start.may_migrate),
+                engines.open_engine(settings.storage.engine, directory, opening),
                 settings.limits.cache_bytes // len(me.disks),
                 is_tiered=lambda path: settings.archive.mode_of(path) != "none",
                 slot_of=lambda path: slot_of(path, cluster.wanted.total_slots),
@@ -213,7 +226,7 @@ def _open_disks(start: _Start, undo: ExitStack, *, may_lose: bool = False) -> _O
             if not may_lose or is_only_copy:
                 raise
             log.error("a disk is damaged: the node goes on without what it held", reason=str(error))
-            _move_aside(layout.database, "damaged", disk)
+            _move_aside(start, place.path, "damaged")
             store = open_store()
         store.is_only_copy = is_only_copy
         undo.callback(store.abandon)
@@ -266,16 +279,12 @@ def _set_aside(start: _Start, disks: _OpenedDisks, old: Collection[int]) -> None
         if store.disk not in old:
             continue
         log.warning("a disk is an old copy, put back", disk=str(place.path))
-        _move_aside(Layout(place.path).database, f"old-copy-{store.mark}", start.doors.disk_at(place.path))
+        _move_aside(start, place.path, f"old-copy-{store.mark}")
 
 
-def _move_aside(database: Path, why: str, disk: Disk) -> None:
-    """Rename a database, so that the node treats its disk as empty."""
-    kept = database.with_name(f"{database.name}.{why}")
+def _move_aside(start: _Start, directory: Path, why: str) -> None:
+    kept = engines.move_aside(start.settings.storage.engine, directory, why, start.doors.disk_at(directory))
     log.warning("a database is set aside; what it held is had from other nodes", kept=str(kept))
-    for of_sqlite in ("", "-wal", "-shm"):  # SQLite deletes a log without a database, but not the other way round
-        with suppress(FileNotFoundError):
-            disk.move(Path(f"{database}{of_sqlite}"), Path(f"{kept}{of_sqlite}"))
 
 
 async def _be_born(start: _Start, disks: _OpenedDisks) -> Collection[int]:
@@ -320,6 +329,11 @@ def initialise(
 ) -> None:
     """Declare the disks of a node new, unless it is initialised; raises ConfigError if one was used, DiskFull."""
     start = _Start(settings, cluster, node_id, doors or Doors(), may_migrate)
+    if not start.is_durable:
+        raise ConfigError(
+            f"storage.engine is {settings.storage.engine}, which cannot record that it is new: start all nodes "
+            "without --init, and they find that out from each other"
+        )
     with ExitStack() as undo:
         undo.callback(_lock(start).close)
         store = _open_disks(start, undo).store

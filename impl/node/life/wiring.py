@@ -76,7 +76,7 @@ def gather(settings: Settings, topology: Topology, opened: Opened, doors: Doors)
     endpoint.carry(opened.record.epochs)
     parts = PartStore(
         Dealt(opened.directories),
-        doors.disk,
+        opened.bodies,
         lambda slot: opened.room.has_room_for_parts(opened.directories[slot]),
     )
     return Common(

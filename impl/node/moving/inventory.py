@@ -19,7 +19,7 @@ from impl.node.replica.replica import Replica
 from impl.node.upkeep.scrubber import DIGEST
 from impl.protocol.messages import Read, Reply, State
 from impl.protocol.tiering import may_evict
-from impl.storage.layout import Layout
+from impl.storage import engines
 
 PAGE: Final = 128
 """Rows that are read at a time. A client's read of a row that is not cached waits behind them."""
@@ -131,4 +131,6 @@ class Inventory:
     def _database_bytes(self) -> int:
         common = self._common
         places = common.settings.node(common.topology.node_id).disks
-        return sum(common.doors.disk.size_bytes(Layout(place.path).database) or 0 for place in places)
+        return sum(
+            engines.size_bytes(common.settings.storage.engine, place.path, common.doors.disk) for place in places
+        )

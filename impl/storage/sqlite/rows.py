@@ -14,7 +14,7 @@ import xxhash
 
 from impl.model import Ballot, Head, Register, SetAside
 from impl.storage.engine import RottenRow, RottenRows
-from impl.storage.listing import without_body
+from impl.storage.listing import MARKER, TOMBSTONE, deletion_of, without_body
 
 Row = tuple[Any, ...]
 """The columns of a register in the order of the table (migrate.py)."""
@@ -38,14 +38,11 @@ PLAIN: Final = (
 WITHOUT_BODY: Final = f"CAST(path AS BLOB), path_checksum, checksum, body_checksum, head, deletion, {PLAIN}"
 Found = TypeVar("Found")
 
-TOMBSTONE: Final = 1
-MARKER: Final = 2
-"""The column `deletion`: how the path is deleted, as far as this replica has accepted; 0 if it is not.
+AGREED: Final = {TOMBSTONE: 3, MARKER: 4}
+"""The column `deletion` has `deletion_of` the register, or these once a write quorum is known to have the same.
 
 It has no checksum, as it is also updated by itself.
 """
-AGREED: Final = {TOMBSTONE: 3, MARKER: 4}
-"""The values of `deletion` once a write quorum is known to have accepted the same."""
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode_head = msgspec.msgpack.Decoder(Head).decode
@@ -91,13 +88,6 @@ def row_of(path: str, slot: int, register: Register, is_tiered: bool = False) ->
         set_aside, deletion_of(register),
         _hash(name), checksum, body_checksum, entry_checksum(path, accepted, encoded), encoded, body,
     )  # fmt: skip
-
-
-def deletion_of(register: Register) -> int:
-    """TOMBSTONE, MARKER, or 0 if there is an object, or nothing is accepted."""
-    if register.is_tombstone:
-        return TOMBSTONE
-    return MARKER if register.accepted and register.head is not None and register.head.marker else 0
 
 
 def entry_checksum(path: str, accepted: Ballot, head: bytes | None) -> bytes:

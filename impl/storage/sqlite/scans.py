@@ -12,9 +12,17 @@ import msgspec
 
 from impl.model import Ballot, Register, Rows
 from impl.storage.engine import RottenRow, RottenRows
-from impl.storage.listing import DELETIONS_MAX, SCAN_BYTES_MAX, accepted_nothing, merged, without_older
+from impl.storage.listing import (
+    DELETIONS_MAX,
+    MARKER,
+    SCAN_BYTES_MAX,
+    TOMBSTONE,
+    accepted_nothing,
+    merged,
+    without_older,
+)
 from impl.storage.sqlite import entries
-from impl.storage.sqlite.rows import AGREED, MARKER, TOMBSTONE, WITHOUT_BODY, unbodied
+from impl.storage.sqlite.rows import AGREED, WITHOUT_BODY, unbodied
 
 _FRESH: Final = f"{TOMBSTONE}, {MARKER}"
 

@@ -1,20 +1,24 @@
-"""The implementations of `impl/storage/face.py`. A new one adds a row here, and must pass `test_conformance*.py`."""
+"""The implementations of `impl/storage/face.py` that `test_conformance*.py` try: each engine, and several disks."""
 
 import asyncio
 import os
 import tempfile
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import Final
 
 import pytest
 
+from impl.doors import RealDisk
 from impl.model import slot_of
+from impl.storage import engines
 from impl.storage.disks import join
 from impl.storage.face import Store
+from impl.storage.keyvalue.engine import KeyValueEngine
 from impl.storage.membership import Configured
-from impl.storage.sqlite.engine import Sqlite
+from impl.storage.memory import Budget, Dictionary
 from impl.storage.store import RegisterStore
 from impl.storage.tests.rig import CACHE_BYTES, WAIT_S, Remembering
 from impl.trace import Tracer
@@ -33,22 +37,34 @@ def slot(path: str) -> int:
     return slot_of(path, SLOTS)
 
 
-def one_disk(directory: Path, cache_bytes: int) -> Store:
-    return _disk(directory, cache_bytes)
+def one_disk(name: str, directory: Path, cache_bytes: int) -> RegisterStore:
+    engine = engines.open_engine(name, directory, engines.Opening(RealDisk(), Budget(1 << 30)))
+    return RegisterStore(engine, cache_bytes, is_tiered=lambda _: True, slot_of=slot)
+
+
+def memory(directory: Path, cache_bytes: int) -> Store:
+    """The engine `memory`, but a restart finds its dictionary again; `test_memory.py` has what it really finds."""
+    engine = KeyValueEngine(_dictionary(directory))
+    return RegisterStore(engine, cache_bytes, is_tiered=lambda _: True, slot_of=slot)
+
+
+@lru_cache(maxsize=8)
+def _dictionary(directory: Path) -> Dictionary:
+    return Dictionary(directory, Budget(1 << 30))
 
 
 def two_disks(directory: Path, cache_bytes: int) -> Store:
     places = [Configured(directory / name, 1.0) for name in ("a", "b")]
     for place in places:
         place.path.mkdir(exist_ok=True)
-    return join("n1", places, [_disk(place.path, cache_bytes) for place in places], SLOTS)[0]
+    return join("n1", places, [one_disk("sqlite", place.path, cache_bytes) for place in places], SLOTS)[0]
 
 
-def _disk(directory: Path, cache_bytes: int) -> RegisterStore:
-    return RegisterStore(Sqlite(directory / "registers.db"), cache_bytes, is_tiered=lambda _: True, slot_of=slot)
-
-
-ENGINES: Final[Mapping[str, Engine]] = {"one disk": one_disk, "two disks": two_disks}
+ENGINES: Final[Mapping[str, Engine]] = {
+    **{name: partial(one_disk, name) for name, kind in engines.ENGINES.items() if kind.is_durable},
+    "memory": memory,
+    "two disks": two_disks,
+}
 every_engine = pytest.mark.parametrize("engine", ENGINES.values(), ids=ENGINES.keys())
 
 

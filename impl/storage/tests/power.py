@@ -5,6 +5,7 @@ written through a Disk door that does the same. At the given moment, what is lef
 longer change it.
 """
 
+import errno
 import os
 import random
 import threading
@@ -80,6 +81,10 @@ class PoweredDisk(RealDisk):
         """Trouble comes when so many more writes and syncs were asked for; `seed` decides what a power cut leaves."""
         self._trouble, self._writes_left, self._chance = trouble, after_writes, random.Random(seed)
 
+    @property
+    def has_struck(self) -> bool:
+        return self._trouble is not None and self._writes_left < 0
+
     def start_again(self) -> None:
         """Everybody is gone who had files open: the files are what trouble left of them, and all is well again."""
         with self._lock:
@@ -90,6 +95,7 @@ class PoweredDisk(RealDisk):
                     file.unlink()
             self._files = {name: _Durable(content) for name, content in self._left.items()}
             for name, content in self._left.items():
+                Path(name).parent.mkdir(parents=True, exist_ok=True)
                 Path(name).write_bytes(content)
             self.is_dead, self._trouble = False, None
 
@@ -161,6 +167,46 @@ class PoweredDisk(RealDisk):
         self.is_dead = True
         chance = None if self._trouble == "kill" else self._chance
         self._left = {name: file.left(chance) for name, file in self._files.items()}
+
+
+class PoweredFiles(PoweredDisk):
+    """Also strikes at the removal of a file, which a power cut may undo until its directory is synced.
+
+    Whole files are written before or after the trouble, and their syncs fail, too.
+    """
+
+    def __init__(self, directory: Path) -> None:
+        super().__init__(directory)
+        self._removed: dict[Path, _Durable] = {}
+
+    def write_durably(self, file: Path, chunks: Sequence[bytes]) -> None:
+        super().write_durably(file, chunks)
+        self._removed.pop(file, None)
+        self._sync()
+
+    def keep_names(self, directory: Path) -> None:
+        self._sync()
+        self._removed = {file: kept for file, kept in self._removed.items() if file.parent != directory}
+
+    def remove(self, file: Path) -> None:
+        self._count_down()
+        if str(file) in self._files:
+            self._removed[file] = self._files[str(file)]
+        super().remove(file)
+
+    def start_again(self) -> None:
+        super().start_again()
+        self._removed = {}
+
+    def _sync(self) -> None:
+        self._count_down()
+        if self._trouble == "fsync fails" and self.has_struck:
+            raise OSError(errno.EIO, "fsync failed, as the test wants it")
+
+    def _die(self) -> None:
+        if self._trouble != "kill":
+            self._files |= {str(file): kept for file, kept in self._removed.items() if self._chance.random() < 0.5}
+        super()._die()
 
 
 class _Vfs(apsw.VFS):

@@ -16,6 +16,7 @@ from impl.model import NO_BALLOT, Applied, Ballot, Head, Register
 from impl.protocol import events
 from impl.protocol.acceptor import on_accept, on_prepare
 from impl.protocol.messages import Accept, Prepare
+from impl.storage.engine import Engine
 from impl.storage.reserve import Reserve
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.steps import Decide
@@ -88,9 +89,10 @@ async def opened(
     cache_bytes: int = CACHE_BYTES,
     is_tiered: bool = False,
     reserve: Reserve | None = None,
+    engine: Engine | None = None,
 ) -> AsyncIterator[RegisterStore]:
     """The store of a directory, closed cleanly at the end."""
-    store = RegisterStore(Sqlite(directory / "registers.db"), cache_bytes, is_tiered=lambda _: is_tiered)
+    store = RegisterStore(engine or Sqlite(directory / "registers.db"), cache_bytes, is_tiered=lambda _: is_tiered)
     store.reserve = reserve
     store.begin()
     store.start(asyncio.get_running_loop(), tracer or Remembering())

@@ -13,23 +13,24 @@ is behind, where nodes evict: the archive may have replaced it since.
 
 import hashlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from pathlib import Path, PurePath
+from contextlib import closing
+from pathlib import PurePath
 from typing import Final
 
 from impl.model import NULL_VERSION, PART_BYTES, SYSTEM_START, UPLOAD_PARTS_START, UPLOADS_START, Ballot, Head, slot_of
 from impl.protocol.placement import Table
-from impl.storage.sqlite import database, scans
-from impl.storage.sqlite.engine import SqliteView
+from impl.storage.engine import Engine, Scan
 from impl.storage.walks import check_page
 from tracegen.backend.sim.disks import SimDisks
 from tracegen.backend.sim.small_limits import PIECE_BYTES
 from tracegen.backend.sim.vfs import SimDisk
 
 PATHS_MAX: Final = 1_000_000
+HEADS_BYTES_MAX: Final = 1 << 30
 
 
-Databases = Mapping[str, Sequence[tuple[Path, str | None]]]
-"""node -> its databases, each with its VFS"""
+Databases = Mapping[str, Sequence[Callable[[], Engine]]]
+"""node -> what opens the engine of each of its disks"""
 
 
 def audit(
@@ -77,10 +78,9 @@ def rotten_rows(databases: Databases) -> list[str]:
     """One line for each register that is still lost on a disk, long after nodes should have recovered it."""
     problems = []
     for node, files in databases.items():
-        for file, vfs in files:
-            connection = database.open_database(file, vfs=vfs)
-            found = check_page(SqliteView(connection), "", PATHS_MAX).rotten
-            connection.close()
+        for open_engine in files:
+            with closing(open_engine()) as engine:
+                found = check_page(engine, "", PATHS_MAX).rotten
             problems += [
                 f"the row of {row.path} on {node} has rotted, and was never recovered"
                 for row in found
@@ -158,15 +158,12 @@ Heads = dict[str, tuple[Ballot, Head]]
 """What a node has accepted, by path."""
 
 
-def _heads(files: Sequence[tuple[Path, str | None]]) -> Heads:
+def _heads(engines: Sequence[Callable[[], Engine]]) -> Heads:
     heads: Heads = {}
-    for file, vfs in files:
-        connection = database.open_database(file, vfs=vfs)
-        try:
+    for open_engine in engines:
+        with closing(open_engine()) as engine:
             # a rotten row that no node has noticed yet is a lost register
-            rows = scans.scan(connection, "", None, PATHS_MAX, with_older=True, may_skip=True)
-        finally:
-            connection.close()
+            rows, _ = engine.scan(Scan("", None, PATHS_MAX, True, True, True, HEADS_BYTES_MAX, may_skip=True))
         assert not rows.has_more, "there are more paths than an audit looks at"
         heads |= {path: (each.accepted, each.head) for path, each in rows.registers if each.head is not None}
     return heads

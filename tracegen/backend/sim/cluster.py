@@ -7,8 +7,8 @@ import functools
 import hashlib
 import random
 import signal
-from collections.abc import Sequence
-from pathlib import Path
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -16,8 +16,9 @@ import msgspec
 from impl.cluster.secret import Secret
 from impl.config.settings import NodeSettings
 from impl.model import INLINE_BODY_BYTES_MAX
-from impl.storage.layout import Layout
-from impl.storage.sqlite.database import copy_back, open_database
+from impl.storage.engine import Engine
+from impl.storage.engines import Opening, open_engine
+from impl.storage.memory import Budget
 from tracegen.archive.face import Existing
 from tracegen.archive.shape import KEY_PREFIX, NO_ARCHIVE, ArchiveShape
 from tracegen.backend.face import Crossing, NodeState
@@ -32,7 +33,7 @@ from tracegen.backend.sim.network import SimNetwork, Way
 from tracegen.backend.sim.node import EPOCH_MS, SimNode, quiet_logs
 from tracegen.backend.sim.old_copies import old_for_certain
 from tracegen.backend.sim.rest import Rest
-from tracegen.backend.sim.rotting import page_of, rot_database
+from tracegen.backend.sim.rotting import rot
 from tracegen.backend.sim.rules import DRILLS, SimCourier
 from tracegen.backend.sim.settings import SECRET, cluster_table, draw_archive_limits, draw_limits, settings_of
 from tracegen.backend.sim.vfs import SimDisk
@@ -175,10 +176,10 @@ class SimCluster:
         }
         return SimDisks(disks, random.Random(f"{seed}/bad-disk/{name}"))
 
-    def _databases_of(self, node: NodeSettings) -> list[tuple[Path, str | None]]:
-        """Each database of a node, with its VFS."""
-        disk = self._disks[node.node_id]
-        return [(Layout(each.path).database, disk.at(each.path).vfs) for each in node.disks]
+    def _databases_of(self, node: NodeSettings) -> list[Callable[[], Engine]]:
+        """What opens the engine of each disk of a node."""
+        disk, name = self._disks[node.node_id], self._settings.storage.engine
+        return [partial(open_engine, name, each.path, Opening(disk.at(each.path), Budget(0))) for each in node.disks]
 
     def _numbered(self, node: str) -> dict[int, SimDisk]:
         """The disks of a node, by the numbers that the node gives them."""
@@ -321,16 +322,7 @@ class SimCluster:
     async def rot_rows(self, node: str, seed: str, table: str) -> int:
         assert self._nodes[node].owner is None, f"{node} has its disk in use"
         self._lost_registers.add(node)
-        count = 0
-        for file, vfs in self._databases[node]:
-            connection = open_database(file, vfs=vfs)
-            page = page_of(connection, table.removesuffix("_root"))
-            count += rot_database(connection, seed) if table == "registers" else 1
-            copy_back(connection)
-            connection.close()
-            if table != "registers":
-                self._disks[node].at(file.parent).rot_page(file, page)
-        return count
+        return sum(rot(opening(), self._disks[node], seed, table) for opening in self._databases[node])
 
     async def spoil_part(self, node: str) -> bool:
         return self._disks[node].spoil()

@@ -173,6 +173,12 @@ class SimDisks:
     def names(self, directory: Path) -> list[str]:
         return self._of(directory).names(directory)
 
+    def names_below(self, directory: Path) -> list[str]:
+        return self._of(directory).names_below(directory)
+
+    def remove_if_empty(self, directory: Path) -> bool:
+        return self._of(directory).remove_if_empty(directory)
+
     def remove(self, file: Path) -> None:
         self._of(file).remove(file)
 

@@ -18,6 +18,7 @@ from impl.node.life.running import Running
 from impl.storage.digests import counted
 from impl.storage.disks import Disks
 from impl.storage.engine import RottenRows
+from impl.storage.keyvalue.engine import KeyValueEngine
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.store import RegisterStore
 from impl.storage.uses import Part
@@ -141,12 +142,18 @@ class Inside:
 def _rows(store: RegisterStore, slot: int | None = None) -> list[Row]:
     if store.is_failed:
         return []
-    assert isinstance(store.engine, Sqlite)
-    query = "SELECT path, slot FROM registers WHERE ?1 IS NULL OR slot = ?1 ORDER BY path"
     try:
-        return [Row(path, at, _read(store, path)) for path, at in list(store.engine.connection.execute(query, (slot,)))]
+        return [Row(path, at, _read(store, path)) for path, at in _paths(store) if slot in (None, at)]
     except (apsw.Error, InternalError):
         return []
+
+
+def _paths(store: RegisterStore) -> list[tuple[str, int]]:
+    """Each path with its slot, in order, without reading its register."""
+    if isinstance(store.engine, Sqlite):
+        return list(store.engine.connection.execute("SELECT path, slot FROM registers ORDER BY path"))
+    assert isinstance(store.engine, KeyValueEngine)
+    return [(path, store._slot_of(path)) for path in store.engine._index.all.after(None)]
 
 
 def _read(store: RegisterStore, path: str) -> Register | None:

@@ -27,6 +27,7 @@ from impl.config.settings import (
     Replication,
     S3Settings,
     Settings,
+    StorageSettings,
     TraceSettings,
 )
 from impl.errors import ConfigError
@@ -73,6 +74,7 @@ def settings_of(
         replication=Replication(shape.factor, shape.min_write_replicas, shape.slots or SLOTS),
         auth=AuthSettings(SECRET),
         limits=limits,
+        storage=StorageSettings(shape.engine),
         healing=_healing(shape),
         trace=TraceSettings(traces is not None, traces),
         logging=LoggingSettings(),

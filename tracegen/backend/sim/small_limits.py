@@ -76,6 +76,7 @@ SMALL: Final[Mapping[str, Mapping[str, tuple[int, ...]]]] = {
     "impl.storage.blocks": {"BLOCK_BYTES": (1000,), "PARTS_MAX": _PAGE},
     "impl.storage.commits": {"GROUP_JOBS_MAX": _AT_ONCE, "QUEUE_JOBS_MAX": (12,)},
     "impl.storage.sqlite.entries": {"HEAD_BYTES_MAX": (400,)},
+    "impl.storage.files": {"PENDING_MAX": (1, 8)},
     "impl.storage.registers": {"READS_MAX": (20,)},  # above REJOINS_AT_ONCE_MAX, or a node refuses its own recovery
     "impl.storage.sqlite.rows": {"LONG_HEAD_BYTES": (200,)},
     "impl.storage.listing": {"DELETIONS_MAX": _PAGE, "SCAN_BYTES_MAX": (4 * SHORT_SCAN_BYTES,)},

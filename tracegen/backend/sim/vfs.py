@@ -308,6 +308,12 @@ class SimDisk:
         start = f"{directory}/"
         return sorted(name[len(start) :] for name in self._files if name.startswith(start))
 
+    def names_below(self, directory: Path) -> list[str]:
+        return self.names(directory)  # there are no directories here, only names with slashes
+
+    def remove_if_empty(self, directory: Path) -> bool:
+        return not self.names(directory)
+
     def remove(self, file: Path) -> None:
         self._check()
         if str(file) not in self._files:

@@ -84,6 +84,7 @@ def node_config(
         "native": {"anonymous": True},
         "monitoring": {"anonymous": ["healthz", "metrics"]},
         "healing": healing,
+        "storage": {"engine": shape.engine},
         "routes": dict(routes),
     }
     if shape.apis == "mixed":

@@ -1,0 +1,34 @@
+"""The section `storage`, and the flat keys that other servers have for it (docs/engines.md)."""
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from impl.config.section import Section
+from impl.config.settings import NodeSettings, StorageSettings
+
+ENGINES: Final = ("sqlite", "memory", "files")
+"""Those of impl/storage/engines.py."""
+MEMORY_BYTES_MIN: Final = 16 * 1024 * 1024
+
+
+def read_root(root: Section, section: Section) -> Path | None:
+    """The directory below which each node without `disks` has its own."""
+    flat, path = root.path("storage_root", ""), section.path("path", "")
+    if flat and path and flat != path:
+        root.fault("storage_root", flat, f"storage.path is {path}; give only one of them", but=True)
+    return path or flat
+
+
+def read_storage(root: Section, section: Section, nodes: Sequence[NodeSettings]) -> StorageSettings:
+    """Read the section `storage`."""
+    usual = StorageSettings()
+    flat = root.choice("storage_backend", ENGINES, usual.engine)
+    engine = section.choice("engine", ENGINES, flat)
+    if root.has("storage_backend") and flat != engine:
+        root.fault("storage_backend", flat, f"storage.engine is {engine}; give only one of them", but=True)
+    if engine == "memory" and (several := [node.node_id for node in nodes if len(node.disks) > 1]):
+        section.fault("engine", engine, f"{', '.join(several)} has several disks, of no use to it; give one", but=True)
+    return StorageSettings(
+        engine, section.integer("memory_bytes_max", usual.memory_bytes_max, low=MEMORY_BYTES_MIN, high=2**50)
+    )

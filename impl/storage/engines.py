@@ -1,0 +1,93 @@
+"""The engines to choose from with `storage.engine`, and how each is opened on a data directory (docs/engines.md).
+
+A new engine adds a row to `ENGINES`, and its name to `impl/config/storage.py`.
+"""
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from itertools import count
+from pathlib import Path
+from typing import Final
+
+from impl.doors import Disk
+from impl.errors import ConfigError
+from impl.storage.engine import Engine
+from impl.storage.files import Files
+from impl.storage.keyvalue.engine import KeyValueEngine
+from impl.storage.layout import DATABASE
+from impl.storage.memory import Budget, Memory
+from impl.storage.sqlite.engine import Sqlite
+
+
+@dataclass(frozen=True)
+class Opening:
+    """With what an engine is opened. `budget` is for what it keeps in memory instead of on the disk."""
+
+    disk: Disk
+    budget: Budget
+    may_migrate: bool = True
+
+
+@dataclass(frozen=True)
+class Kind:
+    """An engine. It lives at `place` in a data directory, and in the files beside it that have these `suffixes`.
+
+    Unless it `is_durable`, each start finds it empty, and the parts of bodies are in memory, too.
+    """
+
+    place: str
+    open: Callable[[Path, Opening], Engine]
+    suffixes: tuple[str, ...] = ()
+    is_durable: bool = True
+
+
+def _sqlite(file: Path, opening: Opening) -> Engine:
+    disk = opening.disk
+    return Sqlite(file, vfs=disk.vfs, log_pages_max=disk.log_pages_max, may_migrate=opening.may_migrate)
+
+
+ENGINES: Final[Mapping[str, Kind]] = {
+    "sqlite": Kind(DATABASE, _sqlite, suffixes=("-wal", "-shm")),
+    "memory": Kind("incarnation", lambda file, opening: Memory(file, opening.disk, opening.budget), is_durable=False),
+    "files": Kind("files", lambda directory, opening: KeyValueEngine(Files(directory, opening.disk))),
+}
+
+
+def open_engine(name: str, directory: Path, opening: Opening) -> Engine:
+    """Open an engine in a data directory; raises Damaged, DiskFull, ConfigError.
+
+    The directory must not hold the data of another engine: it would look empty now, and be an old copy later.
+    """
+    for other, kind in ENGINES.items():
+        if other != name and kind.is_durable and _exists(directory / kind.place, opening.disk):
+            raise ConfigError(
+                f"{directory}: holds data of the engine {other}, but storage.engine is {name}; set it back, or empty "
+                "the directory, and the node takes over what the others have (docs/engines.md)"
+            )
+    return ENGINES[name].open(directory / ENGINES[name].place, opening)
+
+
+def move_aside(name: str, directory: Path, why: str, disk: Disk) -> Path:
+    """Rename what an engine keeps, so that the node treats its disk as empty; returns the new name."""
+    kind = ENGINES[name]
+    names = (directory / f"{kind.place}.{why}{f'-{number}' if number > 1 else ''}" for number in count(1))
+    kept = next(each for each in names if not disk.names_below(each))  # a file is replaced; a directory cannot be
+    for suffix in ("", *kind.suffixes):  # SQLite deletes a log without a database, but not the other way round
+        with suppress(FileNotFoundError):
+            disk.move(directory / f"{kind.place}{suffix}", Path(f"{kept}{suffix}"))
+    return kept
+
+
+def size_bytes(name: str, directory: Path, disk: Disk) -> int:
+    """How much of the disk an engine takes, without the parts of bodies. Blocks; raises OSError."""
+    place = directory / ENGINES[name].place
+    files = [place / each for each in disk.names_below(place)] or [place]
+    return sum(disk.size_bytes(file) or 0 for file in files)
+
+
+def _exists(place: Path, disk: Disk) -> bool:
+    try:
+        return disk.size_bytes(place) is not None or bool(disk.names_below(place))
+    except OSError as error:
+        raise ConfigError(f"{place}: cannot be read: {error.strerror}; check that the disk works") from None

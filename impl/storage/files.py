@@ -1,0 +1,212 @@
+"""The engine `files`: each record is a plain file, named by its key (docs/engines.md).
+
+    files/records/<key>.rec    a record, as of the last checkpoint (keyvalue/records.py)
+    files/journal/<number>     the changes of one commit since
+    files/checkpoint           the number of the last commit that is in `records`
+
+A commit changes several records at once, which files cannot do. So it is first one new file in the journal. A
+checkpoint then writes the records, then its number, and only then removes the journal's files. A start does the same
+with what it finds in the journal, as a crash may have left any mixture of old and new records.
+
+Every file is written as a whole by `Disk.write_durably`, so none is ever torn.
+"""
+
+import errno
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from itertools import accumulate, pairwise
+from pathlib import Path
+from typing import Final
+from urllib.parse import unquote
+
+from impl.doors import Disk
+from impl.errors import ConfigError, Damaged, DiskFull, InternalError
+from impl.storage.keyvalue.backend import Changes
+from impl.storage.keyvalue.records import BadRecord, pack, unpack
+from impl.storage.layout import replacement
+
+CHECKPOINT_S: Final = 1.0
+"""How long records may lag behind the journal."""
+PENDING_MAX: Final = 64
+"""A checkpoint is due at once with so many records to write, or commits in the journal: commits wait for it."""
+SUFFIX: Final = ".rec"
+CHECKPOINT: Final = "checkpoint"
+NAME_BYTES_MAX: Final = 200
+"""File systems allow 255; the rest is for the suffix, and that of a temporary file."""
+DEPTH_MAX: Final = 16
+"""Further slashes of a key are escaped: tools that walk directories have their limits."""
+EMPTY: Final = "%"
+CONTINUED: Final = "%+"
+"""Ends the name of a directory that is only the beginning of a long name."""
+
+_UNSAFE: Final = re.compile(r"[%/\x00-\x1f\x7f]|^\.(?=\.?\Z)|\.(?=(?:rec|tmp)\Z)")
+_Sizes = list[tuple[str, int | None]]
+
+
+def name_of(key: str) -> str:
+    """The file of a key, below `records`. It is the key itself, where that is a harmless name."""
+    names: list[str] = []
+    for segment in key.split("/", DEPTH_MAX):
+        name = _UNSAFE.sub(lambda found: f"%{ord(found[0]):02X}", segment) or EMPTY
+        while len(name.encode()) > NAME_BYTES_MAX:
+            start = name.encode()[: NAME_BYTES_MAX - len(CONTINUED)].decode(errors="ignore")
+            names.append(start + CONTINUED)
+            name = name[len(start) :]
+        names.append(name)
+    return "/".join(names) + SUFFIX
+
+
+def key_of(name: str) -> str | None:
+    """The key of a file below `records`; None if no key has this name."""
+    segments = name.removesuffix(SUFFIX).replace(f"{CONTINUED}/", "").split("/")
+    key = "/".join("" if segment == EMPTY else unquote(segment) for segment in segments)
+    try:
+        return key if name_of(key) == name else None
+    except UnicodeEncodeError:
+        return None
+
+
+class Files:
+    """Implements `keyvalue.backend.Backend`, which documents it. Raises Damaged, ConfigError, DiskFull."""
+
+    def __init__(self, directory: Path, disk: Disk) -> None:
+        self.place = directory
+        self._disk = disk
+        self._records = directory / "records"
+        self._journal = directory / "journal"
+        self._pending: dict[str, bytes | None] = {}
+        self._journal_bytes = 0
+        self._last = self._checkpointed = 0
+        try:
+            self._recover()
+        except BadRecord as error:
+            raise Damaged(f"{directory}: is damaged: {error}; {replacement(directory.parent)}") from None
+        except (OSError, InternalError) as error:
+            raise ConfigError(
+                f"{directory}: cannot be used: {error}; check that this user may write there, and that the disk works"
+            ) from None
+
+    def all_keys(self) -> set[str]:
+        with _translated():
+            keys = {key for name in self._disk.names_below(self._records) if (key := key_of(name)) is not None}
+        return {key for key in keys | self._pending.keys() if self._pending.get(key, b"") is not None}
+
+    def get(self, key: str) -> bytes | None:
+        pending = self._pending  # a checkpoint replaces it once the files have all of it
+        if key in pending:
+            return pending[key]
+        with _translated():
+            try:
+                return self._disk.read(self._records / name_of(key))
+            except (FileNotFoundError, NotADirectoryError):
+                return None
+            except OSError as error:
+                if error.errno != errno.EIO:
+                    raise
+            self._disk.read(self.place / CHECKPOINT)  # if this works, it was a bad sector and not the whole disk
+            return None
+
+    def log(self, changes: Changes) -> None:
+        name = _entry(self._last + 1)
+        sizes = [(key, None if value is None else len(value)) for key, value in changes.items()]
+        entry = pack(name, sizes, b"".join(filter(None, changes.values())), _Sizes)
+        with _translated():
+            try:
+                self._disk.write_durably(self._journal / name, [entry])
+            except OSError as error:
+                if self._disk.size_bytes(self._journal / name) is not None:
+                    raise InternalError(f"the disk failed, and may have kept a commit: {error}") from error
+                raise
+        self._last += 1
+        self._journal_bytes += len(entry)
+
+    def apply(self, changes: Changes) -> None:
+        self._pending.update(changes)
+
+    def checkpoint_in_s(self, log_bytes_max: int | None) -> float | None:
+        is_short = log_bytes_max is not None and self._journal_bytes >= log_bytes_max
+        if is_short or max(len(self._pending), self._last - self._checkpointed) >= PENDING_MAX:
+            return 0.0
+        return CHECKPOINT_S if self._pending else None
+
+    def checkpoint(self) -> None:
+        if self._last > self._checkpointed:
+            self._checkpoint()
+
+    def close(self) -> None:
+        return None
+
+    def _checkpoint(self) -> None:
+        files = {self._records / name_of(key): value for key, value in self._pending.items()}
+        emptied = sorted({file.parent for file, value in files.items() if value is None}, reverse=True)
+        with _translated():
+            for file in (file for file, value in files.items() if value is None):  # first, as that makes room
+                with suppress(FileNotFoundError):
+                    self._disk.remove(file)
+            for file, value in files.items():
+                if value is not None:
+                    self._disk.write_durably(file, [value])
+            for directory in emptied:
+                self._disk.keep_names(directory)
+            self._disk.write_durably(self.place / CHECKPOINT, [pack(CHECKPOINT, self._last)])
+            self._pending, self._checkpointed, self._journal_bytes = {}, self._last, 0
+            for name in self._disk.names(self._journal):
+                self._disk.remove(self._journal / name)
+            for directory in emptied:
+                self._prune(directory)
+
+    def _prune(self, directory: Path) -> None:
+        """Remove empty directories, but for those that every disk has."""
+        while len(directory.relative_to(self._records).parts) > 1 and self._disk.remove_if_empty(directory):
+            directory = directory.parent
+
+    def _recover(self) -> None:
+        """Read the journal, and make a checkpoint: what a killed process has left may not be durable yet."""
+        disk = self._disk
+        with suppress(FileNotFoundError):
+            self._last, _ = unpack(CHECKPOINT, disk.read(self.place / CHECKPOINT), int)
+        self._checkpointed = self._last
+        names = disk.names_below(self.place)
+        if names and CHECKPOINT not in names and not all(name.endswith(".tmp") for name in names):
+            raise BadRecord(f"{CHECKPOINT} is missing")
+        for name in names:
+            if name.endswith(".tmp"):
+                disk.remove(self.place / name)
+        for name in disk.names(self._journal):
+            if name.isascii() and name.isdigit() and int(name) > self._checkpointed:  # a power cut brings back others
+                self._redo(name)
+        try:
+            self._checkpoint()
+        except DiskFull:
+            if CHECKPOINT not in names:
+                raise
+            disk.keep_names(self.place)
+            disk.keep_names(self._journal)
+        if disk.size_bytes(self.place / CHECKPOINT.upper()) is not None:
+            raise ConfigError(f"{self.place}: this file system ignores case, which keys do not; use the engine sqlite")
+
+    def _redo(self, name: str) -> None:
+        if name != _entry(self._last + 1):
+            raise BadRecord(f"the journal lacks commit {self._last + 1}")
+        entry = self._disk.read(self._journal / name)
+        sizes, values = unpack(name, entry, _Sizes)
+        spans = pairwise(accumulate((size_bytes or 0 for _, size_bytes in sizes), initial=0))
+        for (key, size_bytes), (start, end) in zip(sizes, spans, strict=True):
+            self._pending[key] = None if size_bytes is None else values[start:end]
+        self._last += 1
+        self._journal_bytes += len(entry)
+
+
+def _entry(number: int) -> str:
+    return f"{number:020}"
+
+
+@contextmanager
+def _translated() -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        if error.errno in (errno.ENOSPC, errno.EDQUOT):
+            raise DiskFull(f"the disk is full: {error.strerror}; nothing was written here") from error
+        raise InternalError(f"the disk failed: {error}") from error

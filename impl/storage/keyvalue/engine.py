@@ -1,0 +1,246 @@
+"""An engine on a key-value backend: implements `Engine` of `impl/storage/engine.py`, which documents it."""
+
+import time
+from collections.abc import Callable
+from contextlib import suppress
+
+import msgspec
+
+from impl.errors import ConfigError, Damaged, DiskFull, InternalError
+from impl.model import Ballot, Register
+from impl.storage.engine import Batch, DiskState, Put, RottenPages
+from impl.storage.keyvalue import records
+from impl.storage.keyvalue.backend import Backend, Changes
+from impl.storage.keyvalue.index import LOST, Entry, entry_of
+from impl.storage.keyvalue.records import (
+    DIGEST,
+    EVENTS,
+    FLOORS,
+    FORMAT,
+    IMPORTED,
+    NODE,
+    REGISTERS,
+    BadRecord,
+    Digest,
+    Node,
+    Stored,
+    pack,
+)
+from impl.storage.keyvalue.view import Contents, KeyValueView
+from impl.storage.layout import replacement
+from impl.storage.listing import deletion_of, without_body
+
+
+class KeyValueEngine(KeyValueView):
+    """Reads and verifies all that the backend holds; raises Damaged, ConfigError, InternalError."""
+
+    has_snapshots = False
+
+    def __init__(self, backend: Backend) -> None:
+        super().__init__(Contents(backend))
+        self.place = backend.place
+        self._backend = backend
+        self._state = DiskState()
+        self._digest = Digest(FORMAT, 0, 0)
+        self._failure: InternalError | None = None
+        try:
+            self._read_everything()
+        except BaseException as error:
+            backend.close()
+            if isinstance(error, BadRecord):
+                raise self._damaged(error) from None
+            raise
+
+    def state(self) -> DiskState:
+        return self._state
+
+    def events(self) -> list[tuple[int, bytes]]:
+        found: list[tuple[int, bytes]] = []
+        for last in self._contents.events:
+            try:
+                group = self._contents.get(f"{EVENTS}{last}", int)[1].splitlines()
+            except BadRecord as error:
+                raise self._damaged(error) from None
+            found += enumerate(group, last - len(group) + 1)
+        return found
+
+    def commit(self, batch: Batch) -> float:
+        if self._failure is not None:
+            raise self._failure
+        state = self._state.after(batch)
+        registers = self._registers(batch)
+        changes = self._others(batch, state)
+        entries: dict[str, Entry | None] = dict.fromkeys(batch.gone)
+        changes |= {REGISTERS + path: None for path in batch.gone}
+        for path, (stored, body) in registers.items():
+            changes[REGISTERS + path], entries[path] = pack(REGISTERS + path, stored, body), entry_of(stored)
+        digest = self._digest_after(changes)
+        with_digest = changes | {DIGEST: pack(DIGEST, digest)}
+        began_s = time.perf_counter()
+        try:
+            self._backend.log(with_digest)
+            took_s = time.perf_counter() - began_s
+            with self._lock:
+                self._backend.apply(with_digest)
+                self._note(batch, changes, entries)
+        except DiskFull:
+            raise
+        except Exception as error:  # the digest of a later commit would be wrong if this one is on disk
+            self._failure = error if isinstance(error, InternalError) else InternalError(f"a commit failed: {error!r}")
+            raise self._failure from error
+        self._state, self._digest = state, digest
+        return took_s
+
+    def open_view(self) -> KeyValueView:
+        return KeyValueView(self._contents)
+
+    def checkpoint_in_s(self, log_bytes_max: int | None) -> float | None:
+        return self._backend.checkpoint_in_s(log_bytes_max)
+
+    def checkpoint(self) -> None:
+        if self._failure is not None:
+            raise self._failure
+        self._backend.checkpoint()
+
+    def free_space(self) -> None:
+        with suppress(DiskFull):
+            self.checkpoint()
+
+    def check_file(self, first: int, count: int) -> tuple[int, bool]:
+        return 0, True  # its indexes are in memory
+
+    def repair(self, slot_of: Callable[[str], int], *, keep: bool) -> list[str]:
+        raise RottenPages(f"{self.place} has rotted, and this engine cannot rebuild it")
+
+    def close(self) -> None:
+        try:
+            if self._failure is None:
+                self.free_space()
+        finally:
+            self.abandon()
+
+    def abandon(self) -> None:
+        self._backend.close()
+
+    def _registers(self, batch: Batch) -> dict[str, tuple[Stored, bytes]]:
+        """The registers that a batch writes, with their bodies."""
+        written = {put.path: self._stored(put) for put in batch.puts}
+        for path, ballot in batch.agreed:
+            found = None if path in batch.gone else written.get(path) or self._fresh(path, ballot)
+            if found is not None and deletion_of(found[0].register) and found[0].register.accepted == ballot:
+                written[path] = msgspec.structs.replace(found[0], is_agreed=True), found[1]
+        return written
+
+    def _stored(self, put: Put) -> tuple[Stored, bytes]:
+        register, head = put.register, put.register.head
+        before = self._index.entries.get(put.path, LOST)
+        is_agreed = before.is_agreed and (before.accepted, before.deletion) == (
+            register.accepted,
+            deletion_of(register),
+        )
+        is_unshipped = register.waits_for_archive(put.is_tiered)
+        if head is None or head.body is None:
+            return Stored(put.slot, register, False, is_agreed, is_unshipped), b""
+        unbodied = msgspec.structs.replace(register, head=without_body(head))
+        return Stored(put.slot, unbodied, True, is_agreed, is_unshipped), head.body
+
+    def _fresh(self, path: str, ballot: Ballot) -> tuple[Stored, bytes] | None:
+        """The record of a deletion at this ballot that is not agreed on yet; not if it has rotted."""
+        entry = self._index.entries.get(path, LOST)
+        if entry.deletion and not entry.is_agreed and entry.accepted == ballot:
+            with suppress(BadRecord):
+                return self._contents.get(REGISTERS + path, Stored)
+        return None
+
+    def _others(self, batch: Batch, state: DiskState) -> dict[str, bytes | None]:
+        """The changes of a batch to all but registers."""
+        changes: dict[str, bytes | None] = {
+            f"{EVENTS}{last}": None for last in self._contents.events if last <= batch.prune
+        }
+
+        def put(key: str, fields: object, rest: bytes = b"") -> None:
+            changes[key] = pack(key, fields, rest)
+
+        if batch.events:
+            last = batch.events[-1][0]
+            put(f"{EVENTS}{last}", last, b"".join(event + b"\n" for _, event in batch.events))
+        for slot, floor in batch.floors.items():
+            put(f"{FLOORS}{slot}", floor)
+        for path, etag, part, digest in batch.imported:
+            put(records.imported_key(path, etag, part), digest)
+        if batch.numbers or (batch.lives, batch.behind, batch.disks) != (None, None, None):
+            put(NODE, Node(dict(state.numbers), dict(state.lives), sorted(state.behind), state.disks))
+        return changes
+
+    def _digest_after(self, changes: Changes) -> Digest:
+        keys, values = self._digest.keys, self._digest.values
+        for key, value in changes.items():
+            before = self._contents.checksums.get(key)
+            if (before is None) != (value is None):
+                keys ^= records.hash_of(key)
+            values ^= (before or 0) ^ (0 if value is None else records.checksum_of(value))
+        return Digest(FORMAT, keys, values)
+
+    def _note(self, batch: Batch, changes: Changes, entries: dict[str, Entry | None]) -> None:
+        """Bring what is in memory up to a commit."""
+        contents = self._contents
+        for key, value in changes.items():
+            if value is None:
+                contents.checksums.pop(key, None)
+            else:
+                contents.checksums[key] = records.checksum_of(value)
+        for path, entry in entries.items():
+            contents.index.change(path, entry)
+        contents.events = [last for last in contents.events if last > batch.prune]
+        contents.events += [number for number, _ in batch.events[-1:]]
+
+    def _read_everything(self) -> None:
+        """Build the indexes, and compare all records with the digest. Raises BadRecord if one is missing."""
+        keys = sorted(self._backend.all_keys())
+        if not keys:
+            return
+        recorded, _ = records.unpack(DIGEST, self._backend.get(DIGEST), Digest)
+        if recorded.format != FORMAT:
+            raise ConfigError(
+                f"{self.place}: has format {recorded.format}, not {FORMAT}; use the version that wrote it"
+            )
+        checksums, floors = self._contents.checksums, dict[int, Register]()
+        hashes = values = 0
+        for key in keys:
+            if key != DIGEST:
+                checksums[key] = self._read(key, floors)
+                hashes, values = hashes ^ records.hash_of(key), values ^ checksums[key]
+        if hashes != recorded.keys:
+            raise BadRecord("a record is missing, or was added by hand")
+        if values != recorded.values and all(checksums.values()):  # what a rotten one added is unknown
+            raise BadRecord("a record was replaced by an older one")
+        self._contents.events.sort()
+        self._state = msgspec.structs.replace(self._state, floors=floors)
+        self._digest = Digest(FORMAT, hashes, values)
+
+    def _read(self, key: str, floors: dict[int, Register]) -> int:
+        """Take in one record; returns its checksum, or 0 if it has rotted and the disk can do without it."""
+        value = self._backend.get(key)
+        try:
+            if key.startswith(REGISTERS):
+                self._index.change(key.removeprefix(REGISTERS), entry_of(records.unpack(key, value, Stored)[0]))
+            elif key.startswith(FLOORS):
+                floor, _ = records.unpack(key, value, Register)
+                floors[int(key.removeprefix(FLOORS))] = floor
+            elif key.startswith(EVENTS):
+                self._contents.events.append(records.unpack(key, value, int)[0])
+            elif key.startswith(IMPORTED):
+                records.unpack(key, value, str)
+            else:
+                node, _ = records.unpack(key, value, Node)
+                self._state = DiskState(node.numbers, {}, node.lives, frozenset(node.behind), node.disks)
+        except BadRecord:
+            if key.startswith(REGISTERS):
+                self._index.change(key.removeprefix(REGISTERS), LOST)
+            elif not key.startswith(IMPORTED):
+                raise
+            return 0
+        return records.checksum_of(value or b"")
+
+    def _damaged(self, error: BadRecord) -> Damaged:
+        return Damaged(f"{self.place}: is damaged: {error}; {replacement(self.place.parent)}")

@@ -1,0 +1,104 @@
+"""The indexes of a key-value engine, in memory: what queries must know of each path without reading its record."""
+
+from collections.abc import Iterator
+from itertools import takewhile
+from typing import Final
+
+import msgspec
+from sortedcontainers import SortedList
+
+from impl.model import NO_BALLOT, Ballot
+from impl.storage.engine import Waiting
+from impl.storage.keyvalue.records import Stored
+from impl.storage.listing import MARKER, deletion_of
+
+
+class Entry(msgspec.Struct, frozen=True, gc=False):
+    """`unshipped` has the time and size of a head that waits for the archive; `unsettled` its generation there."""
+
+    slot: int
+    accepted: Ballot
+    deletion: int = 0
+    is_agreed: bool = False
+    unshipped: tuple[int, int] | None = None
+    unsettled: int = 0
+    is_set_aside: bool = False
+
+
+LOST: Final = Entry(-1, NO_BALLOT)
+"""For a record that had rotted before the start: only its path is known."""
+
+
+def entry_of(stored: Stored) -> Entry:
+    """What is indexed of a register."""
+    register, head = stored.register, stored.register.head
+    return Entry(
+        stored.slot,
+        register.accepted,
+        deletion_of(register),
+        stored.is_agreed,
+        (head.updated_at_ms, head.size_bytes) if head is not None and stored.is_unshipped else None,
+        0 if register.is_settled else register.archived,
+        register.set_aside is not None,
+    )
+
+
+class Paths:
+    """Some of the paths, in order. Python orders texts by code point, which is the byte order of UTF-8."""
+
+    def __init__(self) -> None:
+        self.sorted = SortedList()
+
+    def after(self, after: str | None, prefix: str = "") -> Iterator[str]:
+        """Those that follow `after` and start with `prefix`."""
+        is_first = after is None or after < prefix
+        paths: Iterator[str] = self.sorted.irange(prefix if is_first else after, inclusive=(is_first, True))
+        return takewhile(lambda path: path.startswith(prefix), paths) if prefix else paths
+
+
+class Index:
+    """Not thread-safe. `objects` has all paths that are not deleted; `fresh` the deletions that are not agreed on."""
+
+    def __init__(self) -> None:
+        self.entries: dict[str, Entry] = {}
+        self.all = Paths()
+        self.objects = Paths()
+        self.markers = Paths()
+        self.fresh = Paths()
+        self.unsettled = Paths()
+        self.set_aside = Paths()
+        self.unshipped = SortedList()
+        """Times and paths."""
+
+    @property
+    def waiting(self) -> Waiting:
+        size_bytes = sum(entry.unshipped[1] for entry in self.entries.values() if entry.unshipped)
+        return len(self.unshipped), size_bytes, len(self.set_aside.sorted)
+
+    def change(self, path: str, entry: Entry | None) -> None:
+        """Set or remove the entry of a path."""
+        before = self.entries.pop(path, None)
+        if entry is not None:
+            self.entries[path] = entry
+        was_in, is_in = self._with(before), self._with(entry)
+        for paths in was_in - is_in:
+            paths.sorted.remove(path)
+        for paths in is_in - was_in:
+            paths.sorted.add(path)
+        if before is not None and before.unshipped:
+            self.unshipped.remove((before.unshipped[0], path))
+        if entry is not None and entry.unshipped:
+            self.unshipped.add((entry.unshipped[0], path))
+
+    def _with(self, entry: Entry | None) -> set[Paths]:
+        if entry is None:
+            return set()
+        conditions = (
+            (self.all, True),
+            (self.objects, not entry.deletion),
+            (self.markers, entry.deletion == MARKER),
+            (self.fresh, entry.deletion and not entry.is_agreed),
+            (self.unsettled, entry.unsettled),
+            (self.set_aside, entry.is_set_aside),
+        )
+        return {paths for paths, belongs in conditions if belongs}

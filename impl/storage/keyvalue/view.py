@@ -1,0 +1,198 @@
+"""The queries of a key-value engine: implements `View` of `impl/storage/engine.py`, which documents it."""
+
+import threading
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from itertools import islice, takewhile
+
+import msgspec
+
+from impl.model import AcceptedPage, Ballot, Register, Rows, SetAside, Unshipped
+from impl.storage.engine import Loaded, RottenRow, RottenRows, Scan, Waiting
+from impl.storage.keyvalue import records
+from impl.storage.keyvalue.backend import Backend
+from impl.storage.keyvalue.index import LOST, Index, Paths
+from impl.storage.keyvalue.records import REGISTERS, BadRecord, Stored, Value
+from impl.storage.listing import DELETIONS_MAX, SCAN_BYTES_MAX, TOMBSTONE, accepted_nothing, merged, without_older
+
+
+class Contents:
+    """A backend and what is known of it in memory, shared by an engine and its views.
+
+    Only the engine's thread changes it, with `lock`; other threads read it with `lock`.
+    """
+
+    def __init__(self, backend: Backend) -> None:
+        self.backend = backend
+        self.lock = threading.Lock()
+        self.index = Index()
+        self.checksums: dict[str, int] = {}
+        """Of each value as it was written; 0 if that is unknown."""
+        self.events: list[int] = []
+        """The numbers in the keys of events, in order."""
+
+    def get(self, key: str, kind: type[Value]) -> tuple[Value, bytes]:
+        """Read a value that must be there. Raises BadRecord, also for an older value of the same key."""
+        value = self.backend.get(key)
+        found = records.unpack(key, value, kind)
+        if value is None or records.checksum_of(value) != self.checksums[key]:
+            raise BadRecord(f"{key} is not what was written last")
+        return found
+
+
+class KeyValueView:
+    def __init__(self, contents: Contents) -> None:
+        self._contents = contents
+        self._index = contents.index
+        self._lock = contents.lock
+
+    def read_all(self, paths: Sequence[str]) -> dict[str, Register]:
+        with self._lock:
+            rows = [self._load(path, with_body=True) for path in paths if path in self._index.entries]
+        return dict(_intact(rows))
+
+    def page(self, after: str, limit: int, *, with_bodies: bool) -> list[Loaded | RottenRow]:
+        with self._lock:
+            return [self._load(path, with_body=with_bodies) for path in islice(self._index.all.after(after), limit)]
+
+    def of_slot(self, slot: int) -> list[tuple[str, Register]]:
+        with self._lock:
+            paths = sorted(path for path, entry in self._index.entries.items() if entry.slot in (slot, LOST.slot))
+            return _intact(map(self._load, paths))
+
+    def scan(self, scan: Scan) -> tuple[Rows, int]:
+        with self._lock:
+            rows = self._rows(self._index.all, scan) if scan.with_tombstones else self._listed(scan)
+            return rows, self._contents.events[-1] if self._contents.events else 0
+
+    def accepted(self) -> Iterator[tuple[int, str]]:
+        with self._lock:
+            entries = list(self._index.entries.items())
+        return ((at.slot, f"{at.accepted.round} {at.accepted.node} {path}") for path, at in entries if at.accepted)
+
+    def waiting(self) -> Waiting:
+        with self._lock:
+            return self._index.waiting
+
+    def at(self, paths: Sequence[str]) -> Rows:
+        found: list[tuple[str, Register]] = []
+        size_bytes = 0
+        with self._lock:
+            for path in paths:
+                if size_bytes >= SCAN_BYTES_MAX:
+                    return Rows(found, has_more=True)
+                entry = self._index.entries.get(path)
+                if entry is not None and entry.deletion == TOMBSTONE:
+                    found.append((path, accepted_nothing(entry.accepted)))
+                elif entry is not None:
+                    row = self._load(path)
+                    found += _intact([row])
+                    size_bytes += row.size_bytes if isinstance(row, Loaded) else 0
+        return Rows(found, has_more=False)
+
+    def fresh_deletions(self, after: str, limit: int) -> list[tuple[str, Ballot]]:
+        with self._lock:
+            return self._ballots(islice(self._index.fresh.after(after), limit))
+
+    def lacking(self, deletions: Sequence[tuple[str, Ballot]]) -> list[str]:
+        with self._lock:
+            entries = [self._index.entries.get(path, LOST) for path, _ in deletions]
+        return [
+            path
+            for (path, ballot), entry in zip(deletions, entries, strict=True)
+            if not entry.deletion or entry.accepted != ballot
+        ]
+
+    def accepted_page(self, slots: Collection[int], after: str | None, limit: int) -> AcceptedPage:
+        wanted = frozenset(slots)
+        with self._lock:
+            rows = [(path, self._index.entries[path]) for path in islice(self._index.all.after(after or ""), limit)]
+        ballots = [(path, entry.accepted) for path, entry in rows if entry.slot in wanted and entry.accepted]
+        return AcceptedPage(ballots, rows[-1][0] if len(rows) == limit else None)
+
+    def unshipped(self, after: tuple[int, str], limit: int) -> list[Unshipped]:
+        with self._lock:
+            waiting = islice(self._index.unshipped.irange(tuple(after), inclusive=(False, True)), limit)
+            rows = [(path, self._index.entries[path]) for _, path in waiting]
+        return [Unshipped(at.unshipped[0], path, at.slot, at.unshipped[1]) for path, at in rows if at.unshipped]
+
+    def unsettled(self, after: str, limit: int) -> list[tuple[str, int]]:
+        with self._lock:
+            paths = islice(self._index.unsettled.after(after), limit)
+            return [(path, self._index.entries[path].unsettled) for path in paths]
+
+    def set_aside(self, after: str, limit: int) -> list[tuple[str, SetAside]]:
+        with self._lock:
+            found = _intact(map(self._load, islice(self._index.set_aside.after(after), limit)))
+        return [(path, register.set_aside) for path, register in found if register.set_aside is not None]
+
+    def imported_part(self, path: str, etag: str, part: int) -> str | None:
+        key = records.imported_key(path, etag, part)
+        with self._lock:
+            try:
+                return self._contents.get(key, str)[0] if key in self._contents.checksums else None
+            except BadRecord:
+                return None  # it only saves work
+
+    def close(self) -> None:
+        return None
+
+    def _load(self, path: str, *, with_body: bool = False) -> Loaded | RottenRow:
+        try:
+            stored, body = self._contents.get(REGISTERS + path, Stored)
+        except BadRecord:
+            entry = self._index.entries[path]
+            return RottenRow(path, True, entry.accepted, entry.unshipped and entry.unshipped[1], entry.is_set_aside)
+        register = stored.register
+        if with_body and stored.has_body and register.head is not None:
+            register = msgspec.structs.replace(register, head=msgspec.structs.replace(register.head, body=body))
+        return Loaded(path, stored.slot, register, len(msgspec.msgpack.encode(register.head)))
+
+    def _listed(self, scan: Scan) -> Rows:
+        """Objects, delete markers if versions are listed, and the ballots of other deletions that are not agreed on."""
+        index = self._index
+        pages = [self._rows(index.objects, scan) if scan.with_heads else self._without_heads(scan)]
+        if scan.with_older:
+            pages.append(self._rows(index.markers, scan))
+        found = merged(pages, scan.limit)
+        fresh, until = index.fresh.after(scan.after, scan.prefix), found.end
+        if found.has_more:
+            fresh = takewhile(lambda path: path <= until, fresh)
+        if scan.with_older:
+            fresh = (path for path in fresh if index.entries[path].deletion == TOMBSTONE)
+        deletions = self._ballots(islice(fresh, DELETIONS_MAX))
+        return merged([found, Rows([], len(deletions) >= DELETIONS_MAX, deletions)], scan.limit)
+
+    def _without_heads(self, scan: Scan) -> Rows:
+        ballots = self._ballots(islice(self._index.objects.after(scan.after, scan.prefix), scan.limit))
+        if not all(ballot for _, ballot in ballots):  # nothing is accepted, or it is lost: only its record says which
+            return self._rows(self._index.objects, scan)
+        return Rows([(path, Register(at, at)) for path, at in ballots], len(ballots) >= scan.limit)
+
+    def _rows(self, paths: Paths, scan: Scan) -> Rows:
+        found: list[tuple[str, Register]] = []
+        rotten: list[RottenRow] = []
+        size_bytes = 0
+        is_full = False
+        for row in map(self._load, paths.after(scan.after, scan.prefix)):
+            if isinstance(row, Loaded):
+                found.append((row.path, row.register if scan.with_older else without_older(row.register)))
+                size_bytes += row.size_bytes
+            elif not scan.may_skip:
+                rotten.append(row)
+            if is_full := size_bytes >= scan.bytes_max or len(found) + len(rotten) >= scan.limit:
+                break
+        if rotten:
+            raise RottenRows(rotten)
+        return Rows(found, is_full)
+
+    def _ballots(self, paths: Iterable[str]) -> list[tuple[str, Ballot]]:
+        entries = self._index.entries
+        return [(path, entries[path].accepted) for path in paths]
+
+
+def _intact(rows: Iterable[Loaded | RottenRow]) -> list[tuple[str, Register]]:
+    """Paths and registers; raises RottenRows with all that have rotted."""
+    rows = list(rows)
+    if rotten := [row for row in rows if isinstance(row, RottenRow)]:
+        raise RottenRows(rotten)
+    return [(row.path, row.register) for row in rows if isinstance(row, Loaded)]

@@ -1,0 +1,187 @@
+"""The engine `memory`: registers and bodies live as long as the process, within a budget (docs/engines.md).
+
+Each start finds an empty disk, so the node is one that has lost its disk (impl/node/life/birth.py): it does not vote
+until it has caught up. Only the number of its last start is kept in the data directory, so that no two share one.
+"""
+
+import errno
+import os
+import threading
+from collections.abc import Sequence
+from pathlib import Path
+from typing import BinaryIO, Final
+
+from impl.doors import Disk
+from impl.errors import ConfigError, DiskFull
+from impl.storage.engine import Batch
+from impl.storage.keyvalue.backend import Changes
+from impl.storage.keyvalue.engine import KeyValueEngine
+from impl.storage.opened import INCARNATION
+
+ENTRY_BYTES: Final = 500
+"""The estimated size of a record or a file beside its key and value: Python's objects, and the indexes."""
+
+
+class Budget:
+    """The bytes that a node may keep in memory. Thread-safe. Implements `reserve.Space`, so deletes always fit."""
+
+    def __init__(self, total_bytes: int) -> None:
+        self._total_bytes = total_bytes
+        self._used_bytes = 0
+        self._reserved_bytes = 0
+        self._lock = threading.RLock()
+
+    def take(self, size_bytes: int) -> bool:
+        """Use so many bytes more, or fewer if negative; False if there is no room."""
+        with self._lock:
+            fits = size_bytes <= self.free_bytes()
+            self._used_bytes += size_bytes if fits else 0
+            return fits
+
+    def total_bytes(self) -> int:
+        return self._total_bytes
+
+    def free_bytes(self) -> int:
+        return self._total_bytes - self._used_bytes
+
+    def grow(self, size_bytes: int) -> bool:
+        return self._reserve(max(size_bytes, self._reserved_bytes))
+
+    def shrink(self, size_bytes: int) -> None:
+        self._reserve(min(size_bytes, self._reserved_bytes))
+
+    def _reserve(self, size_bytes: int) -> bool:
+        with self._lock:
+            fits = self.take(size_bytes - self._reserved_bytes)
+            self._reserved_bytes = size_bytes if fits else self._reserved_bytes
+            return fits
+
+
+class Dictionary:
+    """Implements `keyvalue.backend.Backend`, which documents it, but for durability."""
+
+    def __init__(self, place: Path, budget: Budget) -> None:
+        self.place = place
+        self._budget = budget
+        self._values: dict[str, bytes] = {}
+
+    def all_keys(self) -> list[str]:
+        return list(self._values)
+
+    def get(self, key: str) -> bytes | None:
+        return self._values.get(key)
+
+    def log(self, changes: Changes) -> None:
+        more_bytes = sum(_cost(key, value) - _cost(key, self._values.get(key)) for key, value in changes.items())
+        if not self._budget.take(more_bytes):
+            raise DiskFull("storage.memory_bytes_max is used up; nothing was written here")
+
+    def apply(self, changes: Changes) -> None:
+        for key, value in changes.items():
+            if value is None:
+                self._values.pop(key, None)
+            else:
+                self._values[key] = value
+
+    def checkpoint_in_s(self, log_bytes_max: int | None) -> float | None:
+        return None
+
+    def checkpoint(self) -> None:
+        return None
+
+    def close(self) -> None:
+        return None
+
+
+class Memory(KeyValueEngine):
+    """An empty engine, whose count of starts is in `file` on `disk`. Raises ConfigError."""
+
+    def __init__(self, file: Path, disk: Disk, budget: Budget) -> None:
+        super().__init__(Dictionary(file, budget))
+        self._disk = disk
+        try:
+            super().commit(Batch(numbers={INCARNATION: int(disk.read(file))}))
+        except FileNotFoundError:
+            pass
+        except (OSError, ValueError) as error:
+            raise ConfigError(f"{file}: does not hold the number of the last start: {error}; remove it") from None
+
+    def commit(self, batch: Batch) -> float:
+        if (incarnation := batch.numbers.get(INCARNATION)) is not None:
+            try:
+                self._disk.write_durably(self.place, [b"%d\n" % incarnation])
+            except OSError as error:
+                raise ConfigError(f"{self.place}: cannot be written: {error.strerror}; check disks[].path") from None
+        return super().commit(batch)
+
+
+class MemoryDisk:
+    """Implements `doors.Disk`, which documents it, for the parts of bodies; nothing is durable."""
+
+    vfs: str | None = None
+    log_pages_max: int | None = None
+
+    def __init__(self, budget: Budget) -> None:
+        self._budget = budget
+        self._directories: dict[Path, dict[str, bytes]] = {}
+        self._lock = threading.RLock()
+
+    def write_durably(self, file: Path, chunks: Sequence[bytes]) -> None:
+        content = b"".join(chunks)
+        with self._lock:
+            files = self._directories.setdefault(file.parent, {})
+            if not self._budget.take(_cost("", content) - _cost("", files.get(file.name))):
+                raise _error(errno.ENOSPC, file)
+            files[file.name] = content
+
+    def keep_names(self, directory: Path) -> None:
+        return None
+
+    def read(self, file: Path, span: range | None = None) -> bytes:
+        content = self._get(file)
+        if content is None:
+            raise _error(errno.ENOENT, file)
+        return content if span is None else content[span.start : span.stop]
+
+    def size_bytes(self, file: Path) -> int | None:
+        content = self._get(file)
+        return None if content is None else len(content)
+
+    def move(self, file: Path, to: Path) -> None:
+        with self._lock:
+            content = self.read(file)
+            files = self._directories.setdefault(to.parent, {})
+            self._budget.take(-_cost("", files.get(to.name)))
+            del self._directories[file.parent][file.name]
+            files[to.name] = content
+
+    def names(self, directory: Path) -> list[str]:
+        with self._lock:
+            return sorted(self._directories.get(directory, ()))
+
+    def names_below(self, directory: Path) -> list[str]:
+        with self._lock:
+            below = [each for each in self._directories if each.is_relative_to(directory)]
+            return sorted(str(each.relative_to(directory) / name) for each in below for name in self.names(each))
+
+    def remove_if_empty(self, directory: Path) -> bool:
+        return not self.names_below(directory)
+
+    def remove(self, file: Path) -> None:
+        with self._lock:
+            self._budget.take(-_cost("", self.read(file)))
+            del self._directories[file.parent][file.name]
+
+    def open_to_append(self, file: Path) -> BinaryIO:
+        raise _error(errno.ENOTSUP, file)
+
+    def _get(self, file: Path) -> bytes | None:
+        return self._directories.get(file.parent, {}).get(file.name)
+
+
+def _cost(key: str, value: bytes | None) -> int:
+    return 0 if value is None else ENTRY_BYTES + len(key) + len(value)
+
+
+def _error(number: int, file: Path) -> OSError:
+    return OSError(number, os.strerror(number), str(file))

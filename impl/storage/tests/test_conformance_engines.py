@@ -1,0 +1,133 @@
+"""What every engine of `impl/storage/engines.py` must hold and answer (model.py), whatever happens to its disk.
+
+Here the disk is `power.py`, which sees SQLite and the `Disk` door. `tracegen crash --engine` sees every system call.
+"""
+
+import shutil
+import tempfile
+from contextlib import suppress
+from functools import partial
+from itertools import count
+from pathlib import Path
+from typing import Final, get_args
+
+import pytest
+from hypothesis import Phase, given, settings
+from hypothesis import strategies as st
+from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
+
+from impl.errors import AmberioError, Damaged
+from impl.protocol.tests.refuting import walk
+from impl.storage.engine import Batch
+from impl.storage.engines import ENGINES, Opening, open_engine
+from impl.storage.memory import Budget
+from impl.storage.tests.engines import QUICK
+from impl.storage.tests.model import Model, answers, batches
+from impl.storage.tests.power import PoweredFiles, Trouble
+
+TROUBLES: Final = get_args(Trouble)
+Action = Batch | str
+"""A commit, a "checkpoint", or a "restart"."""
+actions = st.one_of(batches(), batches(), batches(), st.sampled_from(("checkpoint", "restart")))
+
+
+class EngineMachine(RuleBasedStateMachine):
+    """One data directory, the engine that has it open, and the model of what was acknowledged."""
+
+    def __init__(self, name: str = "files") -> None:
+        super().__init__()
+        self.name = name
+        self.directory = Path(tempfile.mkdtemp(dir=QUICK))
+        self.disk = PoweredFiles(self.directory)
+        self.model = Model()
+        self.open()
+
+    def teardown(self) -> None:
+        self.abandon()
+        self.disk.close()
+        shutil.rmtree(self.directory)
+
+    @rule(action=actions)
+    def act(self, action: Action) -> None:
+        if isinstance(action, Batch):
+            batch = self.model.numbered(action)
+            self.engine.commit(batch)
+            if not self.disk.is_dead:
+                self.model = self.model.after(batch)
+        elif action == "checkpoint":
+            self.engine.checkpoint()
+        else:
+            self.view.close()
+            self.engine.close()
+            if not self.disk.is_dead:
+                self.open()
+
+    @rule(
+        asked=st.lists(actions, min_size=1, max_size=4),
+        trouble=st.sampled_from(TROUBLES),
+        after_writes=st.integers(0, 24),
+        seed=st.integers(0, 999),
+    )
+    def run_into_trouble(self, asked: list[Action], trouble: Trouble, after_writes: int, seed: int) -> None:
+        """All that was acknowledged is there afterwards; the commit that was under way is there as a whole, or not."""
+        self.disk.strike(trouble, after_writes, seed)
+        possible = []
+        for action in asked:
+            possible = [self.model.after(self.model.numbered(action))] if isinstance(action, Batch) else []
+            try:
+                self.act(action)
+            except AmberioError:
+                assert self.disk.has_struck, "only trouble makes an engine fail"
+                break
+            if self.disk.is_dead:
+                break
+            possible = []
+        self.has_struck = self.disk.has_struck
+        self.abandon()
+        self.disk.start_again()
+        try:
+            self.open()
+        except Damaged as error:
+            raise AssertionError("what a crash leaves is not damage") from error
+        found = answers(self.engine, self.view)
+        if ENGINES[self.name].is_durable:
+            self.model = next((model for model in possible if model.answers() == found), self.model)
+        assert found == self.model.answers()
+
+    @invariant()
+    def answers_as_the_model_does(self) -> None:
+        assert answers(self.engine, self.view) == self.model.answers()
+
+    def open(self) -> None:
+        self.engine = open_engine(self.name, self.directory, Opening(self.disk, Budget(1 << 30)))
+        self.view = self.engine.open_view()
+        if not ENGINES[self.name].is_durable:
+            self.model = Model()  # all of it: an engine that forgets must not seem to remember
+
+    def abandon(self) -> None:
+        with suppress(AmberioError):
+            self.view.close()
+        self.engine.abandon()
+
+
+@pytest.mark.parametrize("name", ENGINES)
+def test_an_engine_answers_as_the_model_does_over_restarts_kills_and_power_cuts(name: str, is_small: bool) -> None:
+    walk(partial(EngineMachine, name), examples=3 if is_small else 25, steps=15)
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("trouble", TROUBLES)
+@pytest.mark.parametrize("name", [name for name, kind in ENGINES.items() if kind.is_durable])
+@settings(max_examples=2, phases=[Phase.generate])
+@given(three=st.lists(batches().filter(lambda batch: len(batch.puts) > 1), min_size=3, max_size=3))
+def test_trouble_at_each_write_of_a_workload_loses_nothing(name: str, trouble: Trouble, three: list[Batch]) -> None:
+    asked: list[Action] = [three[0], "checkpoint", three[1], Batch(gone=[three[0].puts[0].path]), "restart", three[2]]
+    for after_writes in count():
+        machine = EngineMachine(name)
+        try:
+            machine.run_into_trouble(asked, trouble, after_writes, seed=after_writes)
+        finally:
+            machine.teardown()
+        if not machine.has_struck:
+            break
+    assert after_writes > len(asked), "the disk must see the engine's writes"
