@@ -33,6 +33,7 @@ from tracegen.systems.amberio.archive.witness import accusations, archive_events
 from tracegen.systems.amberio.convergence import Held, await_convergence
 from tracegen.systems.amberio.discarded import discarded
 from tracegen.systems.amberio.drills.drill import Drill
+from tracegen.systems.amberio.drills.operators import Operators, RemoteOperators
 from tracegen.systems.amberio.probes import coordinator_of
 from tracegen.systems.amberio.tombstone_ages import forgotten_early
 from tracegen.systems.amberio.workload.alive import await_answers, write_everywhere
@@ -97,7 +98,7 @@ async def carry_out(
     run = _Run(scenario, seed, cluster, recorder, notify)
     try:
         try:
-            await run.start()
+            await run.start(needs_operators=inspected is None)
             await run.load_and_break()
             held = Held(places.traces)
             if inspected is not None:
@@ -145,6 +146,7 @@ class _Run:
         )
         self._revocations = Revocations(self._shared)
         self._drill: Drill | None = None
+        self._operators: Operators | None = None
         self._problems: list[str] = []
         self._seconds: dict[str, float] = {}
         self._striking: dict[str, str] = {}
@@ -152,7 +154,8 @@ class _Run:
         self._stopped: tuple[str, ...] = ()
         self.injections: list[Injection] = []
 
-    async def start(self) -> None:
+    async def start(self, *, needs_operators: bool) -> None:
+        """A simulated cluster brings its own operators."""
         with self._stage("start"):
             self._notify(f"starting {len(self._cluster.nodes)} nodes")
             await self._cluster.start(existing(self._shared, self._scenario.archive.holds))
@@ -167,6 +170,9 @@ class _Run:
                     self._cluster, str(self._seed), lambda: self._recorder.clock.now_us() // 1000
                 )
                 await self._drill.begin()
+            if needs_operators and self._scenario.cluster.changes != "none":
+                self._operators = RemoteOperators(self._cluster, self._scenario.cluster, str(self._seed))
+                await self._operators.begin()
 
     async def load_and_break(self) -> None:
         """Load the cluster while faults are injected. Returns when both are over and every fault is healed."""
@@ -181,6 +187,9 @@ class _Run:
                 raise group.exceptions[0] from None
             finally:
                 ticking.cancel()
+        if self._operators is not None:
+            self._notify("adding all nodes, and waiting until the slots have moved")
+            self._problems += await self._operators.end()
         if self._drill is not None:
             self._problems += await self._drill.end()
         # only now are all operations recorded that were in progress during a fault
@@ -285,7 +294,7 @@ class _Run:
             adequate=not inadequate,
             inadequate=inadequate,
             problems=self._problems + strange,
-            unchecked=_unchecked(scenario, backend),
+            unchecked=(*_unchecked(scenario, backend), *(self._operators.late if self._operators else ())),
             operations={"total": recorder.operations, **outcomes},
             kinds=dict(recorder.kinds),
             stages=self._seconds,

@@ -85,8 +85,8 @@ class ClusterShape:
     - `racks`: the nodes are dealt to this many racks in turn; 0: each has its own.
     - `drill`: "failure_detector" ends a simulated run of three or more nodes with `backend/sim/detector_drill.py`.
       The other DRILLS test roles, tables and bucket rules beside a load of S3 clients (`systems/amberio/drills`).
-    - `changes`: how the membership changes (`backend/sim/membership_drill.py`); the last `spares` of the nodes are no
-      members at first. Only in the simulator.
+    - `changes`: how the membership changes (`systems/amberio/drills/operators.py`); the last `spares` of the nodes
+      are no members at first.
     - `apis`: with "mixed", the nodes also serve gRPC, and S3 clients use all three APIs. Not in the simulator.
       With "iam", keys are granted and revoked beside the load (`workload/revocations.py`). Not in containers.
     """

@@ -99,12 +99,12 @@ def replace(
     is_dead: Annotated[bool, typer.Option("--dead", help="The old node does not come back.")] = False,
     dry_run: DryRun = False,
 ) -> None:
-    """Remove a node, and add one with its rack and weight, in one change."""
+    """Remove a node, and add one with its rack, weight and slots, in one change."""
     if new == node:
         raise CommandError(f"to keep the name {node}, start the node on an empty disk; it takes over what it had")
     old = next((each.member for each in membership(session).members if each.member.node == node), None)
     added = {"node": new, "state": "active", "address": address, "peer_address": peer_address}
-    alike = {"rack": old.rack, "weight": old.weight} if old else {}
+    alike = {"rack": old.rack, "weight": old.weight, "replaces": node} if old else {}
     _change(session, dry_run, nodes=[{"node": node, "state": "dead" if is_dead else "leaving"}, added | alike])
 
 

@@ -29,7 +29,10 @@ MemberState = Literal["active", "leaving", "dead", "removed"]
 
 
 class Member(msgspec.Struct, frozen=True):
-    """A node. Its addresses are host:port; those of the first nodes are empty, as every configuration has them."""
+    """A node. Its addresses are host:port; those of the first nodes are empty, as every configuration has them.
+
+    With `placed_as`, it gets the slots of the node of that name, which it has replaced; so no other slot moves.
+    """
 
     node: str
     rack: str
@@ -37,6 +40,7 @@ class Member(msgspec.Struct, frozen=True):
     state: MemberState = "active"
     address: str = ""
     peer_address: str = ""
+    placed_as: str = ""
 
 
 class Placement(msgspec.Struct, frozen=True):
@@ -166,8 +170,16 @@ def wanting(now: Membership, members: Sequence[Member], factor: int, write_quoru
 
 def goal(now: Membership) -> Table:
     """Where the slots will be in the end. With too few nodes, that is where they are until more are added."""
-    sites = [Site(member.node, member.rack, member.weight) for member in now.members if member.state == "active"]
-    return place(sites, now.factor, len(now.groups)) if len(sites) >= now.factor else now.table(now.placement)
+    active = now.nodes("active")
+    if len(active) < now.factor:
+        return now.table(now.placement)
+    by_name: dict[str, Member] = {}
+    for member in now.members:
+        if member.state == "active":
+            is_free = member.placed_as and member.placed_as not in (*active, *by_name)
+            by_name[member.placed_as if is_free else member.node] = member
+    sites = [Site(name, member.rack, member.weight) for name, member in by_name.items()]
+    return tuple(tuple(by_name[name].node for name in names) for names in place(sites, now.factor, len(now.groups)))
 
 
 def advanced(now: Membership) -> Membership:
@@ -189,6 +201,13 @@ def finished(now: Membership) -> Membership:
     assert now.target is not None, "there is a move"
     left = (slot for slot, group in enumerate(now.groups) if group.preferred != group.target.preferred)
     return replace(now, placement=now.target, target=None, move=0, unclaimed=tuple(sorted({*now.unclaimed, *left})))
+
+
+def may_follow_its_end(moving: Membership, other: Membership) -> bool:
+    """Could `other`, chosen or only proposed, be the Finish of this move, or come after that?"""
+    if other.epoch <= moving.epoch or other.move == moving.move:
+        return False
+    return other.epoch > moving.epoch + 1 or other.placement != moving.placement
 
 
 def agreed_on(move: int, read: str, source: ReplicaSet, states: Mapping[str, State], donor: str) -> Agreed | None:

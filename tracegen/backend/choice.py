@@ -54,7 +54,7 @@ def _lacking(backend: str, scenario: Scenario) -> list[str]:
     simulated = {
         "small limits": scenario.cluster.limits == "small",
         "a drill": scenario.cluster.drill not in ("none", "catalog"),
-        "changes of membership": scenario.cluster.changes != "none",
+        "a look at the nodes' parts": "note parts" in scenario.cluster.changes,
     }
     return [*faults, *(what for what, is_used in simulated.items() if is_used and backend != "sim")]
 

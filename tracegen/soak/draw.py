@@ -41,6 +41,8 @@ def may_join(fault: FaultSpec, base: Scenario) -> bool:
     if fault.nemesis in ARCHIVE_NEMESES:
         is_late = fault.nemesis == "archive_late" and fault.late_s >= base.archive.request_life_s
         has_all = has_all and base.archive.kind == "s3" and not is_late
+    if fault.nemesis in LOSES_COPIES and base.cluster.changes != "none":
+        return False  # beside a node that is declared dead, that is one loss too many
     if any({fault.nemesis, other.nemesis} in APART for other in base.faults):
         return False
     return has_all and fault.ends_s <= base.duration_s and all(may_meet(fault, other) for other in base.faults)

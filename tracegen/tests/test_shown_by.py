@@ -92,6 +92,7 @@ SHOWN_BY: Final = {
     "move-keeps-old-replies": "members-swapped",
     "move-keeps-old-rows": "members-swapped",
     "move-leaves-floors": "members-rolling",
+    "move-leaves-parts": "members-with-unnamed-parts",
     "move-leaves-paths-to-healing": "members-swapped",
     "move-quorum-of-the-source": "members-swapped",
     "move-quorum-of-the-target": "members-swapped",

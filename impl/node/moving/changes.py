@@ -22,7 +22,10 @@ Copies = Annotated[int, Meta(ge=1, le=16)]
 
 
 class NodeChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What is to be different about a node. A new one needs an address, and the state `active`."""
+    """What is to be different about a node. A new one needs an address, and the state `active`.
+
+    One that `replaces` another takes over just its slots, once that is no longer active.
+    """
 
     node: str
     state: Literal["active", "leaving", "dead"] | None = None
@@ -30,6 +33,7 @@ class NodeChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     peer_address: HostAndPort | None = None
     rack: Annotated[str, Meta(min_length=1, max_length=64)] | None = None
     weight: Annotated[float, Meta(gt=0, le=1e9)] | None = None
+    replaces: str | None = None
 
 
 class MembershipChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -130,7 +134,15 @@ def _member(now: Membership, change: NodeChange) -> Member:
             raise InvalidArgument(f"{change.node[:40]!r} is no name; use 1 to 32 letters, digits, '-' or '_'")
         found = Member(change.node, change.node, 1.0)
     is_further = (found.state, change.state) in (("removed", "leaving"), ("removed", "dead"), ("dead", "leaving"))
-    return found if is_further else replace(found, **_given(change))
+    fields = _given(change)
+    if change.replaces is not None:
+        if (old := now.member(change.replaces)) is None:
+            raise InvalidArgument(
+                f"there is no node {change.replaces[:40]!r} to replace; use: {', '.join(now.present)}"
+            )
+        del fields["replaces"]
+        fields["placed_as"] = old.placed_as or old.node
+    return found if is_further else replace(found, **fields)
 
 
 def _given(asked: msgspec.Struct) -> dict[str, object]:

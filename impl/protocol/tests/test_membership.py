@@ -41,6 +41,20 @@ def test_a_change_of_one_node_copies_only_what_it_gains_or_loses(
     assert (node in after.present) != goes
 
 
+@settings(max_examples=20)
+@given(st.integers(3, 12), st.lists(st.integers(0, 11), min_size=1, max_size=3))
+def test_a_replacement_copies_only_the_slots_of_the_node_that_it_replaces(nodes: int, places: list[int]) -> None:
+    now = cluster(nodes)
+    for number, place_of in enumerate(places):
+        old = [member for member in now.members if member.state == "active"][place_of % nodes]
+        new = Member(f"new{number}", old.rack, old.weight, placed_as=old.placed_as or old.node)
+        held = sum(old.node in group.nodes for group in now.groups)
+        now, copies = settled(wanting(now, [replace(old, state="leaving"), new], 3, 2))
+        assert copies == held == sum(new.node in group.nodes for group in now.groups)
+    back = wanting(now, [replace(member, state="active") for member in now.members], 3, 2)
+    assert goal(back) == place([Site(member.node, member.rack) for member in now.members], 3, 32)
+
+
 def test_a_node_that_returns_to_a_slot_never_claims_there_again() -> None:
     before = cluster(4)
     away, _ = settled(wanting(before, [replace(before.members[0], state="leaving")], 3, 2))

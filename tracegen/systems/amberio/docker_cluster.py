@@ -13,6 +13,7 @@ import shutil
 import signal
 from collections.abc import Callable, Collection, Sequence
 from importlib import metadata
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from tracegen.archive.face import Existing
@@ -36,8 +37,8 @@ from tracegen.places import RunPlaces, last_lines
 from tracegen.scenario import ClusterShape
 from tracegen.systems.amberio.archive.container import S3Container
 from tracegen.systems.amberio.archive.s3 import S3Behind
-from tracegen.systems.amberio.node_config import NO_SECTIONS, Site, disks_below, node_config, write_config
-from tracegen.systems.amberio.node_container import TRACES, UNLIMITED_BYTES, USER, NodeContainer
+from tracegen.systems.amberio.node_config import KEYS_FILE, NO_SECTIONS, Site, disks_below, node_config, write_config
+from tracegen.systems.amberio.node_container import CONFIG, TRACES, UNLIMITED_BYTES, USER, NodeContainer
 from tracegen.systems.amberio.probes import HEALTH, until_ready
 
 if TYPE_CHECKING:
@@ -125,6 +126,8 @@ class DockerCluster:
         for node in self.nodes:
             write_config(self._places.config(node), self._config(node, secret))
             os.chown(self._places.config(node), *USER)
+        if self._shape.changes != "none":
+            os.chown(self._keys, *USER)
         await asyncio.gather(*(self.start_node(node) for node in self.nodes))
 
     async def stop(self) -> list[str]:
@@ -276,6 +279,10 @@ class DockerCluster:
 
     # -- start and stop
 
+    @property
+    def _keys(self) -> Path:
+        return self._places.config(self.nodes[0]).resolve().with_name(KEYS_FILE)
+
     def _start_machine(self, one: NodeContainer, network: Network) -> None:
         assert self._images is not None
         one.make_disk(is_limited="disk_full" in self._nemeses)
@@ -285,6 +292,9 @@ class DockerCluster:
             self._places.archive.mkdir(exist_ok=True)
             os.chown(self._places.archive, *USER)
             binds.append(f"{self._places.archive.resolve()}:/archive")
+        if self._shape.changes != "none":
+            self._keys.touch(0o600)
+            binds.append(f"{self._keys}:{Path(CONFIG).with_name(KEYS_FILE)}:ro")
         if self._nemeses & set(NEEDS_CLOCK):
             clock = self._clocks[one.node] = NodeClock(self._places.root / "clocks" / one.node)
             binds.append(clock.bind)

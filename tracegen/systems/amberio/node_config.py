@@ -14,6 +14,9 @@ DRAIN_S: Final = 4.0  # how long a node may take to finish its requests when it 
 REQUEST_S: Final = 3.0
 KEYS_FILE: Final = "keys.yaml"
 KEY: Final = {"access_key_id": "harness", "secret": "no-secret-as-these-nodes-are-open"}
+OPERATOR_TOKEN: Final = "no-secret-as-these-nodes-are-open-too"
+OPERATOR: Final = {"access_key_id": "operator", "secret": KEY["secret"], "token": OPERATOR_TOKEN, "root": True}
+"""The admin API is never open, so changes of membership need a key."""
 NO_SECTIONS: Final[Mapping[str, object]] = {}
 
 
@@ -59,6 +62,7 @@ def node_config(
             "rack": shape.rack_of(site.node),
             "disks": [{"path": path} for path in site.disks],
         }
+        | ({} if site.node in shape.founders else {"added": True})
         for site in sites
     ]
     healing: dict[str, object] = {
@@ -80,7 +84,8 @@ def node_config(
         "trace": {"enabled": True, "directory": own.traces},
         "logging": {"format": "json", "level": "info"},
         "s3": {"anonymous": True, "part_bytes_min": 1}
-        | ({"credentials_file": KEYS_FILE, "simple_keys": True} if shape.apis == "iam" else {}),
+        | ({"credentials_file": KEYS_FILE, "simple_keys": True} if shape.apis == "iam" else {})
+        | ({"credentials_file": KEYS_FILE} if shape.changes != "none" else {}),
         "native": {"anonymous": True},
         "monitoring": {"anonymous": ["healthz", "metrics"]},
         "healing": healing,
@@ -95,7 +100,7 @@ def node_config(
 def write_config(file: Path, config: dict[str, object]) -> None:
     """Write a node's configuration, readable only by its owner: it contains the cluster's secret."""
     if isinstance(s3 := config.get("s3"), dict) and s3.get("credentials_file") == KEYS_FILE:
-        write_config(file.with_name(KEYS_FILE), {"keys": [KEY]})
+        write_config(file.with_name(KEYS_FILE), {"keys": [KEY, OPERATOR]})
     descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     with os.fdopen(descriptor, "w", encoding="utf-8") as opened:
         yaml.safe_dump(config, opened, sort_keys=False)

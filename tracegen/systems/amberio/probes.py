@@ -15,11 +15,13 @@ from tracegen.places import last_lines
 HEALTH: Final = "/_/api/v1/healthz"
 READY_S: Final = 30.0
 POLL_S: Final = 0.02
+IS_OUT: Final = (b"is not a member", b"leaving: ")
+"""What a node says that has yet to be added, or is being removed."""
 
 
 def says_ready(answer: Answer) -> bool:
-    """Does this answer to a health check report that the node is healthy, or that it only lacks a quorum?"""
-    return answer.status == 200 or b'"NoQuorum"' in answer.body
+    """Does this answer to a health check report that the node is healthy, or only lacks a quorum, or a place?"""
+    return answer.status == 200 or any(reason in answer.body for reason in (b'"NoQuorum"', *IS_OUT))
 
 
 async def until_ready(node: str, address: tuple[str, int], death: Callable[[], str | None], log: Path) -> None:

@@ -1,0 +1,209 @@
+"""Operators who change the membership of a cluster beside its load and its faults.
+
+They follow the scenario's `changes`, each request at a node chosen by chance:
+
+    add n4 n5, remove n1    one change; also `replace n1 n4`, `dead n2`, `weight n1 3`, `factor 5`
+    auto 0.5                nodes that are down for so many seconds are declared dead
+    pause, resume           each a step of its own
+    settle                  wait until all slots have moved
+    removed n2              wait until it is
+    sleep 1.5
+    random                  two operators at once, with any changes, until the load ends
+
+In the end all nodes are added, so that the usual checks apply. The cluster must then settle.
+"""
+
+import asyncio
+import random
+from abc import ABC, abstractmethod
+from collections.abc import Collection, Mapping
+from contextlib import closing
+from typing import Any, Final, Literal
+
+import msgspec
+
+from tracegen.backend.face import Cluster
+from tracegen.errors import HarnessError, Lost, NotSent
+from tracegen.scenario import ClusterShape
+from tracegen.systems.amberio.node_config import OPERATOR_TOKEN, REQUEST_S
+
+AGAIN_S: Final = 0.1
+PATIENCE_S: Final = 60.0
+THINK_S_MAX: Final = 7.0
+MEMBERSHIP: Final = "/_admin/v1/membership"
+
+Topic = Literal["members", "pace"]
+Request = Mapping[str, object]
+"""The body of a request to the admin API."""
+
+
+class Operators(ABC):
+    """The operators of one run. After `end`, `late` has what they still waited for when the load ended."""
+
+    patience_s = PATIENCE_S
+
+    def __init__(self, shape: ClusterShape, seed: str) -> None:
+        self.shape = shape
+        self.chance = random.Random(f"{seed}/members")
+        self.late: list[str] = []
+        self._step = ""
+        self._is_over = False
+        self._script: asyncio.Task[None]
+
+    @abstractmethod
+    async def send(self, topic: Topic, request: Request) -> bool:
+        """Ask some node once; True if it confirms."""
+
+    @abstractmethod
+    async def present(self) -> Collection[str]:
+        """The nodes that are not removed."""
+
+    @abstractmethod
+    async def unsettled(self) -> list[str]:
+        """Why the slots are not where they should be; empty if they are."""
+
+    async def unfinished(self) -> list[str]:
+        """What must be done in the end, and is not yet."""
+        return await self.unsettled()
+
+    async def run(self, step: str) -> None:
+        """Take one step of the script. Raises HarnessError if it is none."""
+        match step.split():
+            case ["random"]:
+                await asyncio.gather(self._improvise(), self._improvise())
+            case ["settle"]:
+                while await self.unsettled() and not self._is_over:  # noqa: ASYNC110 # many things end this
+                    await asyncio.sleep(AGAIN_S)
+            case ["sleep", seconds]:
+                await asyncio.sleep(float(seconds))
+            case ["auto", seconds]:
+                await self._insist("pace", {"dead_after_s": float(seconds)})
+            case ["pause" | "resume" as which]:
+                await self._insist("pace", {"is_paused": which == "pause"})
+            case ["removed", node]:
+                while node in await self.present() and not self._is_over:  # noqa: ASYNC110 # as above
+                    await asyncio.sleep(AGAIN_S)
+            case _:
+                await self._insist("members", self._parsed(step))
+
+    async def begin(self) -> None:
+        """Start the script."""
+        self._script = asyncio.create_task(self._follow())
+
+    async def end(self) -> list[str]:
+        """Stop it, once all faults are healed, and add all nodes. Returns one line for each finding."""
+        if not self._script.done() and self._step.startswith(("settle", "removed")):
+            self.late = [f"the load ended during `{self._step}`: {'; '.join(await self.unsettled())}"]
+        self._is_over, shape = True, self.shape
+        everybody = [self._added(node) for node in shape.node_ids]
+        in_the_end = {"nodes": everybody, "factor": shape.factor, "write_quorum": shape.min_write_replicas}
+        try:
+            async with asyncio.timeout(self.patience_s):
+                await self._script
+                while not await self._ask("pace", {"is_paused": False, "dead_after_s": 0}):
+                    pass
+                while not await self._ask("members", in_the_end):
+                    pass
+                while await self.unfinished():  # noqa: ASYNC110 # many things end this
+                    await asyncio.sleep(5 * AGAIN_S)
+        except TimeoutError:
+            lines = await self.unfinished() or ["the membership cannot be changed"]
+            return [f"after {self.patience_s:g} s of rest, {'; '.join(lines[:6])}"]
+        return []
+
+    async def _follow(self) -> None:
+        for step in self.shape.changes.split(";"):
+            if not self._is_over:
+                self._step = step.strip()
+                await self.run(self._step)
+
+    async def _improvise(self) -> None:
+        while not self._is_over:
+            one, other = self.chance.sample(self.shape.node_ids, 2)
+            swap, factor = f"add {one}, remove {other}", f"factor {self.chance.randint(2, 4)}"
+            steps = (f"add {one}", f"add {one} {other}", swap, swap, f"dead {one}", f"weight {one} 9", factor)
+            if await self._ask("members", self._parsed(self.chance.choice(steps))):
+                await asyncio.sleep(self.chance.uniform(0, THINK_S_MAX / 2))
+                await self._ask("pace", {"bytes_per_s": self.chance.randint(10**6, 10**8)})  # an epoch within a move
+                await asyncio.sleep(self.chance.uniform(0, THINK_S_MAX / 2))
+
+    def _added(self, node: str) -> Request:
+        """The address is never dialled: all configurations of a run have all nodes."""
+        return {"node": node, "state": "active", "address": f"{node}:1", "rack": self.shape.rack_of(node), "weight": 1}
+
+    def _parsed(self, step: str) -> Request:
+        nodes: list[Request] = []
+        factor = None
+        for clause in step.split(","):
+            match clause.split():
+                case ["add", *names]:
+                    nodes += map(self._added, names)
+                case ["remove", *names]:
+                    nodes += ({"node": name, "state": "leaving"} for name in names)
+                case ["replace", old, new]:
+                    nodes += ({"node": old, "state": "leaving"}, {**self._added(new), "replaces": old})
+                case ["dead", name]:
+                    nodes.append({"node": name, "state": "dead"})
+                case ["weight", name, weight]:
+                    nodes.append({"node": name, "weight": float(weight)})
+                case ["factor", number]:
+                    factor = int(number)
+                case _:
+                    raise HarnessError(f"cluster.changes: {clause.strip()!r} is no step; see {__name__}")
+        return {"nodes": nodes, "factor": factor}
+
+    async def _insist(self, topic: Topic, request: Request) -> None:
+        while not await self._ask(topic, request) and not self._is_over:
+            pass
+
+    async def _ask(self, topic: Topic, request: Request) -> bool:
+        await asyncio.sleep(AGAIN_S)
+        return await self.send(topic, request)
+
+
+class RemoteOperators(Operators):
+    """Operators of real nodes, which use the admin API."""
+
+    patience_s = 3 * PATIENCE_S
+
+    def __init__(self, cluster: Cluster, shape: ClusterShape, seed: str) -> None:
+        super().__init__(shape, seed)
+        self._cluster = cluster
+        self._latest: Mapping[str, Any] = {"epoch": 0, "is_settled": True, "members": []}
+
+    async def send(self, topic: Topic, request: Request) -> bool:
+        method, target = ("POST", MEMBERSHIP) if topic == "members" else ("PUT", f"{MEMBERSHIP}/pace")
+        answer = await self._request(self.chance.choice(self._cluster.nodes), method, target, request)
+        if answer is not None and answer.get("epoch", 0) > self._latest["epoch"]:
+            self._latest = {**self._latest, "epoch": answer["epoch"], "is_settled": False}
+        return answer is not None
+
+    async def present(self) -> Collection[str]:
+        await self._look()
+        members = (each["member"] for each in self._latest["members"])
+        return set(self.shape.node_ids).difference(each["node"] for each in members if each["state"] == "removed")
+
+    async def unsettled(self) -> list[str]:
+        await self._look()
+        if self._latest["is_settled"]:
+            return []
+        progress = {each["member"]["node"]: each["progress"] for each in self._latest["members"] if each["progress"]}
+        reasons = (f"{node}: {of[key]}" for node, of in progress.items() for key in ("trouble", "waits_for") if of[key])
+        return [f"epoch {self._latest['epoch']} is not settled", *reasons]
+
+    async def _look(self) -> None:
+        """A node that is out, or cut off, may answer from an earlier epoch."""
+        status = await self._request(self.chance.choice(self._cluster.nodes), "GET", MEMBERSHIP)
+        if status is not None and status["epoch"] >= self._latest["epoch"]:
+            self._latest = status
+
+    async def _request(self, node: str, method: str, target: str, request: Request | None = None) -> Any:
+        """The decoded answer; None unless it is a success."""
+        headers = [("authorization", f"Bearer {OPERATOR_TOKEN}")]
+        body = None if request is None else msgspec.json.encode(request)
+        try:
+            with closing(self._cluster.connection(node)) as connection:
+                answer = await connection.request(method, target, headers, body, REQUEST_S)
+        except (Lost, NotSent):
+            return None
+        return msgspec.json.decode(answer.body) if answer.status == 200 else None
