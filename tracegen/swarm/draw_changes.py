@@ -1,0 +1,83 @@
+"""Adds changes of membership to a drawn scenario, for the seeds of a range of their own. Pure.
+
+A change follows the last one sooner or later than a move takes, so some moves finish and some are abandoned. As in all
+drawn scenarios, there is always a quorum to come back to: a node is declared dead, or the factor changed, only in runs
+that lose no copies.
+"""
+
+import random
+from dataclasses import replace
+from typing import Final
+
+from tracegen.scenario import LOSES_COPIES, ClusterShape, Scenario
+from tracegen.swarm.draw_rare import ANSWER_MS
+
+SEEDS: Final = range(1_000_000, 2_000_000)
+LONGER_S: Final = 4.0
+"""A move takes two seconds at least, as it outwaits read leases."""
+LARGE: Final = 16
+LARGE_SHARE: Final = 0.04
+"""The share of these seeds whose cluster grows to LARGE nodes. Each costs as much as five others."""
+SLOTS: Final = (2, 4, 8)
+PAUSE_S: Final = (0.0, 0.6, 1.5, 3.0, 3.0)
+FACTOR_MAX: Final = 5
+STEPS: Final = ("add", "swap", "swap", "remove", "dead", "weight", "factor", "pause")
+
+
+def with_changes(seed: int, scenario: Scenario) -> Scenario:
+    """The same scenario with spare nodes and operators. It is longer, but has about as many operations."""
+    chance, before, load = random.Random(f"{seed}/swarm/changes"), scenario.cluster, scenario.workload
+    nodes = LARGE if chance.random() < LARGE_SHARE else before.nodes + chance.randint(1, 2)
+    shape = replace(before, nodes=nodes, spares=nodes - before.nodes, slots=before.slots or chance.choice(SLOTS))
+    duration_s = round(scenario.duration_s + LONGER_S, 2)
+    is_safe = {*LOSES_COPIES, "disk_restored"}.isdisjoint(fault.nemesis for fault in scenario.faults)
+    slower, later_s = duration_s / scenario.duration_s, round(chance.uniform(0, LONGER_S / 2), 2)
+    return replace(
+        scenario,
+        duration_s=duration_s,
+        cluster=replace(shape, changes="; ".join(_script(chance, shape, duration_s, is_safe))),
+        workload=replace(
+            load,
+            think_ms=round((load.think_ms + ANSWER_MS) * slower - ANSWER_MS, 1),
+            rate_per_s=round(load.rate_per_s / slower, 1),
+        ),
+        faults=tuple(replace(fault, at_s=round(fault.at_s + later_s, 2)) for fault in scenario.faults),
+    )
+
+
+def _script(chance: random.Random, shape: ClusterShape, duration_s: float, is_safe: bool) -> list[str]:
+    """Steps that the cluster has no reason to refuse."""
+    active, factor = list(shape.founders), shape.factor
+    may_die = is_safe and shape.min_write_replicas < shape.factor
+    at_s = round(chance.uniform(0.0, 1.0), 2)
+    steps = [f"sleep {at_s}"]
+    first = ("add",) if shape.nodes == LARGE else ("add", "swap", "swap")
+    while at_s < duration_s - 1:
+        out = [node for node in shape.node_ids if node not in active]
+        coming = out if shape.nodes == LARGE else chance.sample(out, min(len(out), chance.randint(1, 2)))
+        going = chance.sample(active, min(len(active), chance.randint(1, max(2, len(active) // 2))))
+        match chance.choice(STEPS if steps[1:] else first):
+            case "add" if coming:
+                step, active = f"add {' '.join(coming)}", active + coming
+            case "swap" if coming:
+                step = chance.choice(("add {1}, remove {0}", "replace {0} {1}")).format(going[0], coming[0])
+                active = [*_without(active, going[:1]), coming[0]]
+            case "remove" if len(active) - len(going) >= factor:
+                step, active = f"remove {' '.join(going)}", _without(active, going)
+            case "dead" if may_die and len(active) > factor:
+                step, active, may_die = f"dead {going[0]}", _without(active, going[:1]), False
+            case "factor" if is_safe and len(active) >= 3 and shape.factor > 1:
+                factor = chance.randint(3, min(FACTOR_MAX, len(active)))
+                step = f"factor {factor}"
+            case "pause":
+                step = "pause; sleep 0.3; resume"
+            case _:
+                step = f"weight {going[0]} {chance.choice((0.2, 5))}"
+        pause_s = chance.choice(PAUSE_S)
+        steps += [step, f"sleep {pause_s}"]
+        at_s += pause_s + 0.2
+    return steps
+
+
+def _without(nodes: list[str], going: list[str]) -> list[str]:
+    return [node for node in nodes if node not in going]
