@@ -7,6 +7,7 @@ import typer
 from rich.text import Text
 
 from impl.cli.declaring import command, group
+from impl.cli.durability import count_copies
 from impl.cli.nodes import WAIT_S, Wait, cluster_status, nodes_table, report_of, reports, restart_and_wait, wait_until
 from impl.cli.output import print_for_people, progress, state, table
 from impl.cli.session import CommandError, Session
@@ -71,8 +72,12 @@ def restart(
 
 
 @command(heal_app, "heal")
-def heal(session: Session, wait: Wait = 3600.0) -> None:
-    """Have each node fetch now what other replicas have and it lacks."""
+def heal(
+    session: Session,
+    wait: Wait = 3600.0,
+    verify: Annotated[bool, typer.Option(help="Then read every copy, as `amberio durability` does.")] = True,
+) -> None:
+    """Have each node fetch now what other replicas have and it lacks. Ends with 1 unless all copies are there."""
     nodes, is_whole = reports(session)
     for node in nodes:
         session.admin("POST", f"/nodes/{node}/heal")
@@ -80,4 +85,10 @@ def heal(session: Session, wait: Wait = 3600.0) -> None:
     passes = {node: report_of(session, node).healing for node in nodes}
     rows = [(node, of.behind, of.healed, of.errors, "; ".join(of.failures) or None) for node, of in passes.items()]
     session.show(passes, table(("node", "behind", "healed", "errors", "failures"), rows))
-    raise typer.Exit(0 if is_whole and not any(of.errors or of.failures for of in passes.values()) else 1)
+    if not is_whole or any(of.errors or of.failures for of in passes.values()):
+        raise typer.Exit(1)
+    if verify and (found := count_copies(session, wait)).short:
+        raise CommandError(
+            f"{found.short} of {found.objects} objects still lack a verified copy, such as {found.examples[0].path}; "
+            "see `amberio durability`"
+        )

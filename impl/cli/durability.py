@@ -32,7 +32,7 @@ def durability(
             f"survives the loss of {one.survives.nodes} nodes or disks, or of {one.survives.racks} racks",
         )
         raise typer.Exit(1 if one.copies.missing else 0)
-    found = _count(session, wait)
+    found = count_copies(session, wait)
     rows = sorted((of.nodes, of.racks, slots) for of, slots in Counter(found.slots.values()).items())
     session.show(
         found,
@@ -43,8 +43,8 @@ def durability(
     raise typer.Exit(1 if found.short else 0)
 
 
-def _count(session: Session, wait_s: float) -> Durability:
-    """Always by the same node while that is up, so that each count replaces the last one in the metrics."""
+def count_copies(session: Session, wait_s: float) -> Durability:
+    """A pass of the ledger; by the same node while that is up, so that each replaces the last one in the metrics."""
     status = membership(session)
     up = (each.member.node for each in status.members if each.progress and each.member.state == "active")
     url = f"/nodes/{next(up, status.seen_from)}/durability"
