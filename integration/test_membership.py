@@ -76,14 +76,40 @@ def test_all_nodes_are_replaced_under_load_and_no_request_fails(tmp_path: Path) 
         counted = nodes.amberio("durability", "--json", at="n5").json
         assert {each["path"]: each["missing"] for each in counted["examples"]}["kept/1"] == ["n6"]
         assert_moved(nodes.ask("n4", "GET", "/_metrics").body, metrics.OBJECTS_SHORT)
+        next(nodes.disk("n5").rglob(hashlib.sha256(BODIES["kept/2"]).hexdigest())).unlink()
+        assert nodes.amberio("heal", "--no-verify", at="n5").code == 0, "the ballots agree"
+        assert "still lack a verified copy" in str(nodes.amberio("heal", at="n5"))
 
 
-def test_a_single_node_of_an_earlier_version_grows_into_three_replicas(tmp_path: Path) -> None:
+@pytest.fixture
+def earlier_version(tmp_path: Path) -> dict[str, str]:
+    """The environment in which a node runs the code of BEFORE_MEMBERSHIP."""
     code = subprocess.run(["git", "archive", BEFORE_MEMBERSHIP, "impl"], capture_output=True, check=False)
     if code.returncode:
         pytest.skip(f"this copy of the repository lacks the commit {BEFORE_MEMBERSHIP}")
     subprocess.run(["tar", "-x", "-C", tmp_path], input=code.stdout, check=True)
-    with running(Changing(tmp_path, 1, environment={"PYTHONPATH": str(tmp_path), "PYTHONSAFEPATH": "1"})) as nodes:
+    return {"PYTHONPATH": str(tmp_path), "PYTHONSAFEPATH": "1"}
+
+
+def test_a_node_is_replaced_in_a_cluster_of_an_earlier_version(earlier_version: dict[str, str], tmp_path: Path) -> None:
+    with running(Changing(tmp_path, 3, environment=earlier_version, replication={"total_slots": 32})) as nodes:
+        fill(nodes)
+        for node in nodes.names:
+            nodes.stop(node)
+        nodes.environment = {}
+        nodes.start()
+        nodes.json("members", "replace", "n3", "n4", "--address", nodes.address("n4"))
+        nodes.start("n4")
+        nodes.settle()
+        assert_all_there(nodes, "n2")
+        nodes.kill("n1")
+        assert {path: nodes.get("n4", path).body for path in BODIES} == BODIES
+
+
+def test_a_single_node_of_an_earlier_version_grows_into_three_replicas(
+    earlier_version: dict[str, str], tmp_path: Path
+) -> None:
+    with running(Changing(tmp_path, 1, environment=earlier_version)) as nodes:
         fill(nodes)
         assert nodes.request("GET /_admin/v1/membership").status != 200
         nodes.stop("n1")

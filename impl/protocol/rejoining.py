@@ -47,6 +47,11 @@ def enough_others(group: ReplicaSet) -> int:
     return max(group.overlapping(group.write_quorum), min(group.write_quorum, len(group.nodes) - 1))
 
 
+def is_sole_receiver(group: ReplicaSet, node_id: str) -> bool:
+    """Is the slot moving to this node alone? Then the source suffices to recover from, until the move finishes."""
+    return group.target.nodes == (node_id,) and node_id not in group.source.nodes
+
+
 def on_rejoin(register: Register, path: str, ballot: Ballot, states: Mapping[str, State], group: ReplicaSet) -> Step:
     """Take over the highest head accepted by the others, who have promised our ballot; only once (spec: Rejoin).
 

@@ -85,14 +85,19 @@ Counts(n, b, counted, Size(_)) ==
     /\ owed' = (view[n].epoch :> Max(b, (owed @@ (view[n].epoch :> None))[view[n].epoch])) @@ owed
     /\ UNCHANGED <<view, began, gathered, out, copied>>
 
-HasEnough(v, counted) == IsQuorum(v, counted \cap NodesOf(v), OthersSize)
+(* A receiver that is the whole target recovers from the source, which has been part of every *)
+(* quorum.  That it made sure that the move had not finished is not checked here.             *)
+HasEnough(n, v, counted) ==
+    LET isSole == v.target.replicas = {n} /\ n \notin v.source.replicas
+        asked == IF isSole THEN [v EXCEPT !.target = v.source] ELSE v
+    IN  IsQuorum(asked, counted \cap NodesOf(asked), OthersSize)
 
 CountedRightly(e) ==
     /\ Kind(e) = K_Read => IsQuorum(view[Read_node(e)], Read_counted(e), BothSize)
     /\ Kind(e) = K_Collect => Collect_counted(e) \in StableSets
-    /\ Kind(e) = K_Rejoin => HasEnough(began[Rejoin_node(e)], Rejoin_counted(e))
+    /\ Kind(e) = K_Rejoin => HasEnough(Rejoin_node(e), began[Rejoin_node(e)], Rejoin_counted(e))
     /\ Kind(e) = K_Back /\ Back_node(e) \in group.replicas /\ disk[Back_node(e)].behind =>
-           HasEnough(gathered[Back_node(e)], Back_counted(e))
+           HasEnough(Back_node(e), gathered[Back_node(e)], Back_counted(e))
 
 InItsEpoch(e) ==
     CASE Kind(e) = K_Prepare -> Begins(Prepare_node(e))

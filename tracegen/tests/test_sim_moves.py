@@ -3,17 +3,23 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from itertools import permutations
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
+from msgspec.structs import replace
 
-from impl.errors import NoQuorum
+from impl.cluster import epochs
+from impl.errors import NoQuorum, OutcomeUnknown
 from impl.model import CONTROL_START, INLINE_BODY_BYTES_MAX, Head
 from impl.node.life.running import Running
-from impl.node.moving import moves
+from impl.node.moving import moves, transfer
 from impl.node.moving.changes import MembershipChange, NodeChange, PaceChange
+from impl.node.moving.register import PATH
 from impl.protocol.change import Condition
+from impl.protocol.membership import Membership, finished
 from tracegen.backend.sim.cluster import SimCluster
 from tracegen.backend.sim.loop import SimLoop
 from tracegen.places import RunPlaces
@@ -41,9 +47,18 @@ class Operated(SimCluster):
 
     async def change(self, *nodes: NodeChange) -> None:
         """Returns once the slots have moved."""
+        await self.ask_for(*nodes)
+        await self.until(lambda now: now.is_settled)
+
+    async def ask_for(self, *nodes: NodeChange) -> None:
         await self.sim_node("n1").run(self.running().moves.changes.change(MembershipChange(nodes)))
+
+    async def set_pace(self, pace: PaceChange) -> None:
+        await self.sim_node("n1").run(self.running().moves.changes.set_pace(pace))
+
+    async def until(self, holds: Callable[[Membership], object]) -> None:
         end_s = self.loop.time() + 10
-        while not self.running().node.membership().is_settled:
+        while not holds(self.running().node.membership()):
             assert self.loop.time() < end_s, [self.running(node).moves.progress.trouble for node in self.nodes]
             await asyncio.sleep(0.01)
 
@@ -120,7 +135,7 @@ def test_a_damaged_copy_of_a_part_does_not_stop_a_move(damage: str, is_replaced:
 
 def test_an_outage_of_the_whole_network_does_not_count_towards_the_death_of_a_node(tmp_path: Path) -> None:
     async def story(cluster: Operated) -> None:
-        await cluster.sim_node("n1").run(cluster.running().moves.changes.set_pace(PaceChange(dead_after_s=12)))
+        await cluster.set_pace(PaceChange(dead_after_s=12))
         cluster.isolate(*cluster.nodes)
         await asyncio.sleep(25)
         cluster.isolate("n4")
@@ -130,3 +145,61 @@ def test_an_outage_of_the_whole_network_does_not_count_towards_the_death_of_a_no
         assert "n4" not in cluster.running().node.membership().serving
 
     run(ClusterShape(nodes=4, slots=1), tmp_path, story)
+
+
+@pytest.mark.parametrize("may_have_finished", [False, True])
+def test_the_only_receiver_comes_back_without_its_disk_if_the_source_has_all(
+    may_have_finished: bool, tmp_path: Path
+) -> None:
+    """The membership's own slot is moving, so without the receiver's vote not even the move can be abandoned."""
+
+    async def story(cluster: Operated) -> None:
+        await cluster.put("kept", 1)
+        await cluster.ask_for(NodeChange("n2", "active", "n2:1", weight=1e9))
+        await cluster.until(lambda now: now.move)
+        await cluster.set_pace(PaceChange(is_paused=True))
+        write = partial(cluster.running().node.put, PATH, write_id=None, content_type="")
+        await cluster.sim_node("n1").run(write(b"", condition=Condition("absent")))  # so that it holds promises
+        await cluster.kill("n2")
+        if may_have_finished:
+            now = cluster.running().node.membership()
+            body = epochs.encode(replace(finished(now), epoch=now.epoch + 1))
+            with pytest.raises(OutcomeUnknown):
+                await cluster.sim_node("n1").run(write(body, condition=Condition()))
+        await cluster.lose_disk("n2")
+        await cluster.start_node("n2")
+        await asyncio.sleep(3)
+        if may_have_finished:
+            with pytest.raises(NoQuorum):
+                await cluster.head("n2", "kept")
+            return
+        await cluster.set_pace(PaceChange(is_paused=False))
+        await cluster.until(lambda now: now.is_settled)
+        await cluster.kill("n1")
+        assert await cluster.head("n2", "kept") is not None
+
+    run(ClusterShape(nodes=2, spares=1, factor=1, min_write_replicas=1, slots=1), tmp_path, story)
+
+
+@pytest.mark.deep
+def test_a_move_yields_to_busy_clients_but_goes_on(tmp_path: Path) -> None:
+    took_s = []
+
+    async def story(cluster: Operated, is_busy: bool) -> None:
+        async def read() -> None:
+            while is_busy:
+                await cluster.head("n2", "0")
+
+        await asyncio.gather(*(cluster.put(str(number), 1) for number in range(100)))
+        await cluster.ask_for(NodeChange("n4", "active", "n4:1"), NodeChange("n3", "leaving"))
+        reading, progress = asyncio.create_task(read()), cluster.running("n4").moves.progress
+        await cluster.until(lambda _: progress.paths >= 80)
+        began_s = cluster.loop.time()
+        await cluster.until(lambda _: progress.paths >= 100)
+        took_s.append(cluster.loop.time() - began_s)
+        reading.cancel()
+
+    for is_busy in (False, True):
+        with patch.object(transfer, "PATHS_AT_ONCE_MAX", 1):
+            run(ClusterShape(nodes=4, spares=1, slots=1), tmp_path / str(is_busy), partial(story, is_busy=is_busy))
+    assert took_s[1] > 3 * took_s[0], "in virtual time"

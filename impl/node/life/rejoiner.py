@@ -27,7 +27,7 @@ from impl.node.limits import Timing
 from impl.node.request.coordinator import Coordinator
 from impl.node.topology import Topology
 from impl.protocol import events
-from impl.protocol.rejoining import enough_others
+from impl.protocol.rejoining import enough_others, is_sole_receiver
 from impl.storage.face import LifeRecord
 from impl.storage.floors import raised_floor
 from impl.trace import Tracer
@@ -104,6 +104,8 @@ class Rejoiner(Collector):
                 total_slots=len(self._groups),
             )
         )
+        if any(is_sole_receiver(self._groups[slot], self._node_id) for slot in self._store.behind):
+            await self._coordinator.check_unfinished()
         pages = await self._gather(read, gather)
         await self.keep_epoch()
         if epoch != self._topology.epoch:
@@ -184,7 +186,8 @@ class Rejoiner(Collector):
         for slot in self._store.behind:
             group = self._groups[slot]
             counted = [pages[node] for node in group.nodes if node in pages]
-            if self._node_id in group.nodes and not group.is_quorum(pages, enough_others):
+            others = group.source if is_sole_receiver(group, self._node_id) else group
+            if self._node_id in group.nodes and not others.is_quorum(pages, enough_others):
                 away = ", ".join(node for node in group.nodes if node not in pages and node != self._node_id)
                 raise NotReady(
                     f"slot {slot} cannot be caught up without {away}; start what is down; if that lost its disk, too, "

@@ -26,6 +26,7 @@ from impl.node.moving.mover import Mover
 from impl.node.moving.register import MembershipRegister
 from impl.node.moving.throttle import Throttle
 from impl.node.moving.transfer import Transfer
+from impl.node.moving.unfinished import Unfinished
 from impl.node.node import Node
 from impl.protocol import events
 from impl.protocol.membership import Membership
@@ -52,6 +53,7 @@ class Moves(Collector):
         new_transfer = partial(Transfer, common, serving.coordinator, copier, self.calls, throttle, progress)
         mover = Mover(common, self.register, new_transfer, progress)
         serving.coordinator.drop_lost = mover.drop_lost
+        serving.coordinator.check_unfinished = Unfinished(common, self.calls).check
         driver = Driver(common, serving, self.register, self.calls, self.ledger, progress)
         looks = {"recording the epoch": common.record.keep, "moving": mover.look, "driving moves": driver.look}
         rest = every(common.clock, EVERY_S)

@@ -39,7 +39,7 @@ from impl.protocol.proposer import (
     still_holds,
     window_has_passed,
 )
-from impl.protocol.rejoining import enough_others, on_recover, on_rejoin
+from impl.protocol.rejoining import enough_others, is_sole_receiver, on_recover, on_rejoin
 from impl.storage.face import Registers
 from impl.trace import Tracer
 
@@ -122,6 +122,7 @@ class Coordinator:
         self.not_ready: Callable[[], str | None] = lambda: None
         self.knows_its_claims: Callable[[], bool] = lambda: True
         self.drop_lost: Callable[[str], Awaitable[None]]
+        self.check_unfinished: Callable[[], Awaitable[None]]
         self.on_deleted: Callable[[str, Ballot], None] = lambda path, ballot: None
 
     @property
@@ -211,6 +212,8 @@ class Coordinator:
         operation.reply_epoch = self._reply_epoch
         ballot = await self._rounds.fresh(above)
         others = tuple(node for node in group.nodes if node != self._node_id)
+        if is_sole_receiver(group, self._node_id):
+            await self.check_unfinished()
         if others:
             states = await self._prepare(operation, ballot, is_lost=True)
         elif operation.change.operation == "read":
@@ -271,12 +274,14 @@ class Coordinator:
     async def _prepare(self, operation: _Operation, ballot: Ballot, is_lost: bool = False) -> dict[str, State]:
         """The states of a read quorum that has promised this ballot; of enough others if our own register is lost."""
         group, nodes = operation.group, operation.group.nodes
+        if is_lost and is_sole_receiver(group, self._node_id):
+            group, nodes = group.source, group.source.nodes
         self._check_epoch(operation)
         event = self._tracer.emit(_preparing(operation.path, group.source, ballot))
         tally = Tally(group, ballot, enough_others(group) if is_lost else group.read_quorum, "prepare")
         if group.sides:
             tally = JointTally(group, ballot, enough_others if is_lost else lambda side: side.read_quorum, "prepare")
-        if is_lost:
+        if is_lost and self._node_id in nodes:
             nodes = tuple(node for node in nodes if node != self._node_id)
             tally.add(self._node_id, NotReady("it lost this register"))
         if not await self._ask(operation, Prepare(operation.path, ballot, event), tally, nodes):

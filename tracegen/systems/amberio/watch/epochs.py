@@ -32,6 +32,10 @@ def _sides(view: events.Enter) -> tuple[tuple[tuple[str, ...], int], ...]:
     return (view.source, view.source_quorum), (view.target, view.target_quorum)
 
 
+def _of_source(view: events.Enter) -> events.Enter:
+    return replace(view, target=view.source, target_quorum=view.source_quorum)
+
+
 def _holders(view: events.Enter) -> set[str]:
     return {*view.source, *view.target}
 
@@ -116,6 +120,8 @@ class Epochs:
         self._register.regroup(counted | (holders & {event.node}), view.first, certain)
         if is_back and (event.node not in holders or event.node not in self._register.met):
             return ""
+        if view.target == (event.node,) and event.node not in view.source:
+            view = _of_source(view)
         return "" if _is_quorum(view, counted, lost.enough_others) else "IsQuorum(.., counted, OthersSize)"
 
     def _enter(self, event: events.Enter) -> str:
@@ -133,8 +139,7 @@ class Epochs:
         ballot, promised = event.ballot or (), event.promised or ()
         if node not in moving.target:
             return "n \\in moving.target.replicas"
-        source = replace(moving, target=moving.source, target_quorum=moving.source_quorum)
-        if not _is_quorum(source, event.counted, _read_size, _write_size):
+        if not _is_quorum(_of_source(moving), event.counted, _read_size, _write_size):
             return "Cardinality(Copy_counted(e)) >= BothSize(moving.source)"
         if any(self._view[replica].epoch < event.move for replica in event.counted):
             return "view[r].epoch >= Copy_move(e)"
