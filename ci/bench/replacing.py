@@ -1,7 +1,8 @@
 """How long it takes to replace a dead node of three, and what clients notice.
 
 `python -m ci.bench replacing`; OBJECTS in the environment sets their number. All nodes share this machine, and fsync is
-on. The time includes verifying all copies.
+on. The time includes verifying all copies. Then the new node is replaced in turn, beside writers that never rest. That
+move is paused and resumed several times, so that other load on the machine affects both alike.
 """
 
 import asyncio
@@ -9,6 +10,8 @@ import os
 import statistics
 import tempfile
 import time
+from collections.abc import Iterator
+from itertools import count
 from pathlib import Path
 
 from ci.bench.cluster import put_blobs
@@ -17,32 +20,89 @@ from integration.cluster import running
 
 OBJECTS = int(os.environ.get("OBJECTS", "100000"))
 CONNECTIONS = 16
-QUIET_S = 5.0
+QUIET_S = 15.0
 THINK_S = 0.02
+TURNS = 6
+TURN_S = 2.0
 
 
 def main() -> None:
-    """Print the time, the nodes' CPU time, and the p99 of a write and a read before and during the move."""
+    """Print the time, the nodes' CPU time, the latency of a light client, and the throughput of busy ones."""
     with tempfile.TemporaryDirectory() as directory, running(Changing(Path(directory), 3)) as nodes:
         asyncio.run(_fill(nodes.ports["n1"]))
-        nodes.kill("n3")
-        nodes.json("members", "pause")
-        nodes.json("members", "replace", "n3", "n4", "--address", nodes.address("n4"), "--dead")
-        nodes.start("n4")
-        with under_load(nodes, ("n1", "n2"), THINK_S) as before:
-            time.sleep(QUIET_S)
-        began_s, cpu_s = time.monotonic(), _cpu_s(nodes)
-        with under_load(nodes, ("n1", "n2"), THINK_S) as during:
-            nodes.json("members", "resume")
-            nodes.settle()
-        print(f"{OBJECTS:,} objects of 4 KiB: {time.monotonic() - began_s:.1f} s, {_cpu_s(nodes) - cpu_s:.1f} CPU-s")
-    for name, took_s in (("before", before), ("during", during)):
-        cuts = statistics.quantiles(took_s, n=100, method="inclusive")
-        print(f"a write and a read {name}: median {cuts[49] * 1000:.0f} ms, p99 {cuts[98] * 1000:.0f} ms")
+        _beside_a_light_client(nodes)
+        _beside_busy_clients(nodes)
+
+
+def _beside_a_light_client(nodes: Changing) -> None:
+    _replace_paused(nodes, "n3", "n4")
+    with under_load(nodes, ("n1", "n2"), THINK_S) as before:
+        time.sleep(QUIET_S)
+    began_s, cpu_s = time.monotonic(), _cpu_s(nodes)
+    with under_load(nodes, ("n1", "n2"), THINK_S) as during:
+        _set_paused(nodes, is_paused=False)
+        while not nodes.request("GET /_admin/v1/membership").json["is_settled"]:
+            time.sleep(1)
+    print(f"{OBJECTS:,} objects of 4 KiB: {time.monotonic() - began_s:.1f} s, {_cpu_s(nodes) - cpu_s:.1f} CPU-s")
+    with under_load(nodes, ("n1", "n2"), THINK_S) as after:
+        time.sleep(QUIET_S)
+    for name, took_s in (("before, on two replicas", before), ("during", during), ("after, on three", after)):
+        print(
+            f"a write and a read {name}: median {statistics.median(took_s) * 1000:.1f} ms, "
+            f"p99 {_p99(took_s) * 1000:.1f} ms; during the move {_p99(during) / _p99(took_s):.1f} times that"
+        )
+
+
+def _beside_busy_clients(nodes: Changing) -> None:
+    _replace_paused(nodes, "n4", "n5")
+    _set_paused(nodes, is_paused=False)
+    while not nodes.request("GET /_admin/v1/membership").json["slots_moving"]:
+        time.sleep(0.1)
+    numbers, written = count(), {True: 0, False: 0}
+    for is_paused in (True, False, False, True) * (TURNS // 2):
+        _set_paused(nodes, is_paused=is_paused)
+        written[is_paused] += asyncio.run(_write_for(nodes.ports["n1"], numbers))
+    paused, moving = (written[is_paused] / (TURNS * TURN_S) for is_paused in (True, False))
+    status = nodes.request("GET /_admin/v1/membership").json
+    if not status["slots_moving"]:
+        raise SystemExit("bench: the second move has ended too soon; use more OBJECTS")
+    print(
+        f"{CONNECTIONS} busy writers: {paused:,.0f} a second while the move is paused, {moving:,.0f} while it runs "
+        f"({moving / paused - 1:+.0%}); it has copied {status['members'][-1]['progress']['paths']:,} objects"
+    )
+
+
+def _replace_paused(nodes: Changing, old: str, new: str) -> None:
+    nodes.kill(old)
+    _set_paused(nodes, is_paused=True)
+    nodes.json("members", "replace", old, new, "--address", nodes.address(new), "--dead")
+    nodes.start(new)
+
+
+def _set_paused(nodes: Changing, *, is_paused: bool) -> None:
+    """Not by the command, whose start would take a core from the nodes."""
+    reply = nodes.request("PUT /_admin/v1/membership/pace", b'{"is_paused": %s}' % str(is_paused).lower().encode())
+    assert reply.status == 200, reply
 
 
 async def _fill(port: int) -> None:
     await asyncio.gather(*(put_blobs(port, "kept", range(at, OBJECTS, CONNECTIONS), 4096) for at in range(CONNECTIONS)))
+
+
+async def _write_for(port: int, numbers: Iterator[int]) -> int:
+    """How many objects the writers create in one turn."""
+    first, end_s = next(numbers), time.monotonic() + TURN_S
+
+    def until_the_end() -> Iterator[int]:
+        while time.monotonic() < end_s:
+            yield next(numbers)
+
+    await asyncio.gather(*(put_blobs(port, "written", until_the_end(), 4096) for _ in range(CONNECTIONS)))
+    return next(numbers) - first - 1
+
+
+def _p99(took_s: list[float]) -> float:
+    return statistics.quantiles(took_s, n=100, method="inclusive")[98]
 
 
 def _cpu_s(nodes: Changing) -> float:
