@@ -54,6 +54,8 @@ nav:
       - Control access to tables: iceberg-access.md
       - Share tables: delta-sharing.md
       - Serve block volumes: volumes.md
+      - Let a log decide: log-tier.md
+      - Formats of the log tier: log-formats.md
       - Test any S3 store: certificate.md
       - Test any block device: block-devices.md
       - Test your own system: systems.md

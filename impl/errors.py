@@ -219,6 +219,27 @@ class RegisterLost(NotReady):
         self.promised_round = promised_round
 
 
+class LogUnavailable(NotReady):
+    """The ordered log cannot be reached, or cannot be used; nothing was done."""
+
+    code = "LogUnavailable"
+    remedy = "Try again; and see that the log runs ([log tier](log-tier.md))."
+
+
+class LogGap(NotReady):
+    """The log, the archive and this node do not tell one story without a gap; nothing was done."""
+
+    code = "LogGap"
+    remedy = "Put back what was lost, or continue from the archive ([log tier](log-tier.md#when-something-is-lost))."
+
+
+class HistoryExpired(InvalidArgument):
+    """The sequence number is older than `log.retention_s`."""
+
+    code = "HistoryExpired"
+    remedy = "Use one that is not below the floor, which `amberio log status` shows."
+
+
 class NoQuorum(AmberioError):
     """Too few replicas answered, and none was asked to accept: certainly nothing was written."""
 

@@ -364,5 +364,68 @@ VOLUME_COLLECTED_BYTES: Final = Counter(
     "amberio_volume_collected_bytes", "Unneeded extents and maps that were deleted."
 )
 
+# -- the log-authoritative tier
+
+_LOG_BOUNDS: Final = (0.0001, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.1, 0.5, 2.5)
+LOG_LWM: Final = Gauge("amberio_storage_orchestrator_lwm", "The log's low-water mark: entries up to it may be shipped.")
+LOG_HWM: Final = Gauge("amberio_storage_s3_hwm", "The archive's high-water mark: it has all entries up to it.")
+LOG_CURRENT_SEQ: Final = Gauge("amberio_storage_current_seq", "The last log entry that this node has applied.")
+LOG_TERM: Final = Gauge(
+    "amberio_storage_shipper_term", "The term in which this node ships the log; 0 if another node does."
+)
+LOG_APPENDS: Final = Counter(
+    "amberio_storage_log_appends", "Entries proposed to the log: `appended`, `conflict` or `full`.", ("outcome",)
+)
+LOG_READS: Final = Counter(
+    "amberio_storage_log_reads",
+    "Reads of a key in the log tier, by where the answer was: `hot` or `archive`.",
+    ("tier",),
+)
+LOG_LAG_BYTES: Final = Gauge("amberio_storage_s3_shipping_lag_bytes", "Applied entries that the archive lacks.")
+LOG_LAG_SECONDS: Final = Gauge(
+    "amberio_storage_s3_shipping_lag_seconds", "How long this node has known the oldest entry that the archive lacks."
+)
+LOG_SHIPPED_SEGMENTS: Final = Counter(
+    "amberio_storage_s3_shipped_segments", "Segments of the log that this node has added to the archive."
+)
+LOG_SHIPPING_ERRORS: Final = Counter(
+    "amberio_storage_s3_shipping_errors", "Attempts to ship or trim the log that failed."
+)
+LOG_COMPACTIONS: Final = Counter(
+    "amberio_storage_compactions", "Merges of runs in the archive, and expiries of its history."
+)
+LOG_REHYDRATED_BYTES: Final = Counter(
+    "amberio_storage_rehydrated_bytes", "Bytes taken back from the archive into the hot tier."
+)
+LOG_REBUILDS: Final = Counter(
+    "amberio_storage_hot_tier_rebuilds",
+    "How often the hot tier was erased: corrupt, on a failing disk, or too far behind.",
+)
+LOG_DRILL_PROBLEMS: Final = Gauge(
+    "amberio_storage_restore_drill_problems", "What this node's last restore drill found missing or corrupt."
+)
+LOG_DRILL_PASSED_SECONDS: Final = Gauge(
+    "amberio_storage_restore_drill_passed_timestamp_seconds",
+    "When a restore drill last passed on this node, since 1970.",
+)
+LOG_HOT_BYTES: Final = Gauge("amberio_storage_hot_tier_size_bytes", "Versions in the hot tier.")
+LOG_POOL_HIT_RATE: Final = Gauge(
+    "amberio_storage_buffer_pool_hit_rate",
+    "The share of page accesses that were served from memory, since the hot tier was opened.",
+)
+LOG_POOL_BYTES: Final = Gauge("amberio_storage_buffer_pool_size_bytes", "Pages of the hot tier in memory.")
+LOG_POOL_EVICTIONS: Final = Counter("amberio_storage_buffer_pool_evictions", "Pages that made room for others.")
+LOG_WAL_SEGMENTS: Final = Gauge("amberio_storage_wal_segments", "Segment files of the hot tier's write-ahead log.")
+LOG_WAL_BYTES: Final = Gauge("amberio_storage_wal_size_bytes", "The size of the hot tier's write-ahead log.")
+LOG_RECOVERY_SECONDS: Final = Gauge(
+    "amberio_storage_recovery_duration_seconds", "How long the hot tier's last recovery took."
+)
+LOG_WAL_WRITE_SECONDS: Final = Histogram(
+    "amberio_storage_wal_write_duration_seconds", "Time to apply and commit a batch of entries.", bounds=_LOG_BOUNDS
+)
+LOG_CHECKPOINT_SECONDS: Final = Histogram(
+    "amberio_storage_checkpoint_creation_duration_seconds", "Time of a checkpoint of the hot tier.", bounds=_LOG_BOUNDS
+)
+
 FAMILIES: Final = tuple(family for family in vars().copy().values() if isinstance(family, Family))
 """All of them."""

@@ -161,6 +161,10 @@ def test_volumes_know_only_their_store_and_their_protocols_do_not_know_each_othe
     assert not any(offenders(sources(each.replace(".", "/")), tuple(protocols - {each})) for each in protocols)
 
 
+def test_the_log_tier_knows_neither_cluster_nor_node() -> None:
+    assert offenders(sources("impl/logtier"), ("impl.cluster", "impl.node", "impl.api", "time", "random")) == []
+
+
 def test_storage_archive_and_cluster_do_not_know_each_other() -> None:
     siblings = ("impl.storage", "impl.archive", "impl.cluster")
     found = [offenders(sources(each.replace(".", "/")), tuple({*siblings} - {each})) for each in siblings]

@@ -13,12 +13,13 @@ from integration.packages import ROOT
 
 @dataclass
 class WithAll(Nodes):
-    """A node with everything that has metrics: several disks, and an archive."""
+    """A node with everything that has metrics: several disks, an archive, and a log."""
 
     def sections(self) -> dict[str, object]:
         archive = self.root / "archive"
         archive.mkdir(exist_ok=True)
-        return {"archive": {"archive_type": "directory", "directory": {"path": str(archive)}}}
+        log = {"backend": "file", "directory": str(self.root / "log"), "buckets": ["logged"]}
+        return {"archive": {"archive_type": "directory", "directory": {"path": str(archive)}}, "log": log}
 
     def node_disks(self, node: str) -> list[dict[str, object]]:
         return [{"path": str(self.disk(node) / name)} for name in ("a", "b")]

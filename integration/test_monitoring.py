@@ -16,6 +16,7 @@ import pytest
 import yaml
 
 from integration.cluster import running
+from integration.logged import Logged
 from integration.packages import ROOT, need
 from integration.watched import watched
 from tracegen.backend.spawning import free_ports
@@ -77,9 +78,11 @@ def test_every_query_of_a_dashboard_and_every_metric_of_an_alert_has_data(tmp_pa
     empty |= {name for rule in RULES for name in re.findall(r"\b(?:amberio|process|tracegen)_\w+", rule["expr"])}
     assert len(empty) > 90
     nodes, soak, (port,) = watched(tmp_path), SoakMetrics(), free_ports(1)
-    jobs = {"amberio": list(nodes.ports.values()), "soak": [port]}
+    logged = Logged(tmp_path / "logged", 1, more={"monitoring": {"anonymous": ["healthz", "metrics"]}})
+    jobs = {"amberio": [*nodes.ports.values(), *logged.ports.values()], "soak": [port]}
     nodes.allow_rules()
-    with prometheus(tmp_path, jobs) as url, running(nodes), soak.served(f"127.0.0.1:{port}"):
+    with prometheus(tmp_path, jobs) as url, running(nodes), running(logged), soak.served(f"127.0.0.1:{port}"):
+        logged.client().create_bucket(Bucket="logged")
         nodes.set_rules()
         end_s = time.monotonic() + PATIENCE_S
         while empty and time.monotonic() < end_s:
@@ -88,6 +91,7 @@ def test_every_query_of_a_dashboard_and_every_metric_of_an_alert_has_data(tmp_pa
             nodes.authenticate()
             nodes.use_a_volume()
             nodes.use_tables()
+            logged.client().put_object(Bucket="logged", Key="key", Body=b"body")
             soak.count(Soaked(1, "soak-quiet", "accepted", "", 4.0))
             time.sleep(1)
             empty = {query for query in empty if not has_data(url, query)}

@@ -166,3 +166,17 @@ tests:
     promql_expr_test:
       - *quiet
       - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioMasterKeyMissing"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'amberio_storage_s3_shipping_lag_seconds', values: 5x59 60+60x60}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioLogNotShipped"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'amberio_storage_restore_drill_problems', values: 0x59 1x60}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioLogNotRestorable"}', value: 1}]}

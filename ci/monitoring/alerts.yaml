@@ -173,6 +173,20 @@ groups:
           summary: "{{ $labels.instance }} lacks a master key that the cluster uses."
           description: Its log names the key. Add it to encryption.keys, and reload (docs/encryption.md).
 
+      - alert: AmberioLogNotShipped
+        expr: amberio_storage_s3_shipping_lag_seconds > 600
+        labels: {severity: warning}
+        annotations:
+          summary: "Entries of the log have waited for over ten minutes to be shipped, as {{ $labels.instance }} sees it."
+          description: Writes stop when the log is full. See amberio log status, and the shipper's log (docs/log-tier.md).
+
+      - alert: AmberioLogNotRestorable
+        expr: amberio_storage_restore_drill_problems > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The restore drill of {{ $labels.instance }} has found the log's archive incomplete."
+          description: amberio log drill names what is missing or corrupt (docs/log-tier.md).
+
       - alert: AmberioSoakFailed
         expr: tracegen_runs_total{result="failed"} > 0
         labels: {severity: warning}

@@ -147,6 +147,28 @@ _BLOCK: Final = (
     Panel("Read cache", "ops", _by("result", rate, m.VOLUME_CACHE_READS)),
     Panel("Garbage", "Bps", _rates(collected=m.VOLUME_COLLECTED_BYTES)),
 )
+_LOG: Final = (
+    _stat("Term of the shipper", "none", _most(m.LOG_TERM)),
+    _stat("Lag of the archive", "s", _most(m.LOG_LAG_SECONDS)),
+    _stat("Problems in the last drill", "none", _most(m.LOG_DRILL_PROBLEMS)),
+    _stat("Since a drill passed", "s", f"time() - {_most(m.LOG_DRILL_PASSED_SECONDS)}"),
+    Panel("Marks", "none", {"applied": _most(m.LOG_CURRENT_SEQ), "LWM": _most(m.LOG_LWM), "HWM": _most(m.LOG_HWM)}),
+    Panel("Appends", "ops", _by("outcome", rate, m.LOG_APPENDS)),
+    Panel("Not shipped yet", "bytes", _by(PER_NODE, value, m.LOG_LAG_BYTES)),
+    Panel(
+        "Shipping",
+        "ops",
+        _rates(segments=m.LOG_SHIPPED_SEGMENTS, errors=m.LOG_SHIPPING_ERRORS, compactions=m.LOG_COMPACTIONS),
+    ),
+    Panel("Reads", "ops", _by("tier", rate, m.LOG_READS)),
+    Panel("Rehydration", "Bps", _by(PER_NODE, rate, m.LOG_REHYDRATED_BYTES)),
+    Panel("Hot tier", "bytes", _by(PER_NODE, value, m.LOG_HOT_BYTES)),
+    Panel("Write-ahead log", "bytes", _by(PER_NODE, value, m.LOG_WAL_BYTES)),
+    Panel("Buffer pool hits", "percentunit", _by(PER_NODE, value, m.LOG_POOL_HIT_RATE)),
+    Panel("Evictions and rebuilds", "ops", _rates(pages=m.LOG_POOL_EVICTIONS, hot_tiers=m.LOG_REBUILDS)),
+    Panel("Applying a batch, p99", "s", _by(PER_NODE, _P99, m.LOG_WAL_WRITE_SECONDS)),
+    Panel("Last recovery", "s", _by(PER_NODE, value, m.LOG_RECOVERY_SECONDS)),
+)
 _CATALOG: Final = 'operation=~"iceberg_.*"'
 _SHARING: Final = 'operation=~"sharing_.*"'
 _SNAPSHOTS: Final = series(m.ICEBERG_TABLE_SIZE.name, 'unit="snapshots"')
@@ -180,6 +202,7 @@ DASHBOARDS: Final = {
     "rules": Dashboard("lifecycle and replication", m.CHECK_FAILING.name, _RULES),
     "disks": Dashboard("disks", m.CHECK_FAILING.name, _DISKS),
     "archive": Dashboard("archive", m.ARCHIVE_UP.name, _ARCHIVE),
+    "log": Dashboard("log tier", m.LOG_CURRENT_SEQ.name, _LOG),
     "block": Dashboard("block volumes", m.VOLUMES_ATTACHED.name, _BLOCK),
     "tables": Dashboard("tables and sharing", m.CHECK_FAILING.name, _TABLES),
     "harness": Dashboard("harness", _RUNS, _HARNESS),

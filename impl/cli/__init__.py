@@ -30,6 +30,7 @@ COMMANDS: Final = {
     "shares": "impl.cli.lakehouse.sharing:app",
     "recipients": "impl.cli.lakehouse.sharing:recipients_app",
     "archive": "impl.cli.archive:app",
+    "log": "impl.cli.log:app",
     "audit": "impl.cli.audit:app",
     "verify": "impl.cli.verify:app",
     "backup": "impl.cli.backup:backup_app",

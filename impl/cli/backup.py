@@ -1,4 +1,4 @@
-"""`amberio backup` and `amberio restore`: of one node's disks, and of the configuration that the cluster stores."""
+"""`amberio backup` and `amberio restore`: of a node's disks, the cluster's configuration, and logged buckets."""
 
 import os
 from collections.abc import Callable
@@ -22,7 +22,7 @@ NodeId = Annotated[str | None, typer.Option(metavar="ID", help="Which node; opti
 Copy = Callable[[NodeSettings, Path, node_backup.OnFile], None]
 
 backup_app = group("Back up a node, or the cluster's configuration.")
-restore_app = group("Restore a node, or the cluster's configuration.")
+restore_app = group("Restore a node, the cluster's configuration, or a logged bucket.")
 
 
 @command(backup_app, "backup node n1.zip --conf config.yaml --node n1", name="node")
@@ -69,6 +69,37 @@ def restore_configuration(
         results = session.admin("POST", "/configuration/import", backup=backup, replace=replace, dry_run=dry_run)
     session.show(results, table(("register", "would be" if dry_run else "result"), results.items()))
     raise typer.Exit(1 if "different" in results.values() else 0)
+
+
+@command(restore_app, "restore bucket photos --at 1200 --dry-run", "restore bucket photos --at 1200", name="bucket")
+def restore_bucket(
+    session: Session,
+    bucket: str,
+    at: Annotated[int, typer.Option(min=0, metavar="SEQ", help="A sequence number, as in the header x-amberio-seq.")],
+    prefix: Annotated[str, typer.Option(help="Only the keys that begin with this.")] = "",
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only say what would be done.")] = False,
+) -> None:
+    """Put the objects of a logged bucket back as they were at a sequence number, by new writes.
+
+    It can be repeated, and undone by another restore. Ends with 1 if an object lock is in the way.
+    """
+    before = session.admin("GET", "/log")["last"]
+    counts, locked, after = {"restored": 0, "deleted": 0, "unchanged": 0}, [], None
+    with progress(f"restoring {bucket}") as shown:
+        while True:
+            page = session.admin(
+                "POST", f"/buckets/{bucket}/restore", at=at, prefix=prefix, after=after, dry_run=dry_run
+            )
+            counts = {name: count + page[name] for name, count in counts.items()}
+            locked += page["locked"]
+            summary = ", ".join(f"{count:,} {name}" for name, count in counts.items())
+            shown.update(summary)
+            if (after := page["next_after"]) is None:
+                break
+    end = "this was a dry run" if dry_run else f"to undo this, restore it --at {before}"
+    lines = (*(f"left as it is, since it is locked: {path!r}" for path in locked), f"{bucket}: {summary}; {end}")
+    session.show({**counts, "locked": locked, "before": before}, *lines)
+    raise typer.Exit(1 if locked else 0)
 
 
 def _copy(copy: Copy, node: NodeSettings, file: Path, as_json: bool) -> None:

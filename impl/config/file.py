@@ -38,6 +38,7 @@ from impl.config.yaml_reader import BadYaml, read_yaml
 from impl.errors import ConfigError
 from impl.host.private_files import exposed_mode
 from impl.keys.settings import read_encryption
+from impl.logtier.settings import read_log
 from impl.model import INLINE_BODY_BYTES_MAX, TOTAL_SLOTS
 
 LAME_DUCK_S: Final = 7.0
@@ -130,6 +131,7 @@ def read_settings(root: Section) -> Settings:
         peer_tls=_read_peer_tls(root, nodes),
         encryption=read_encryption(root.section("encryption")),
         archive=archive,
+        log=read_log(root.section("log"), archive, tuple(node.node_id for node in nodes)),
         init_scan=read_scan(root.section("init_scan"), archive),
     )
 

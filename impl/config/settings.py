@@ -16,6 +16,7 @@ from impl.config.tls import PeerTlsSettings, TlsSettings
 from impl.config.volumes import VolumeSettings
 from impl.errors import ConfigError
 from impl.keys.settings import EncryptionSettings
+from impl.logtier.settings import LogSettings
 from impl.model import TOTAL_SLOTS
 
 
@@ -218,6 +219,7 @@ class Settings(msgspec.Struct, frozen=True):
     healing: HealingSettings = HealingSettings()
     volumes: VolumeSettings = VolumeSettings()
     archive: ArchiveSettings = ArchiveSettings()
+    log: LogSettings = LogSettings()
     init_scan: ScanSettings = ScanSettings()
     registry: RegistrySettings = RegistrySettings()
     encryption: EncryptionSettings = EncryptionSettings()

@@ -22,7 +22,7 @@ from impl.model import (
 from impl.node.archiving.tiering import Lag, Tiering
 from impl.node.load import Load
 from impl.node.request import locks
-from impl.node.request.coordinator import Chosen, Coordinator
+from impl.node.request.coordinator import Coordinator
 from impl.node.request.lister import Lister, Listing
 from impl.node.request.read_leases import ReadLeases
 from impl.node.request.reader import Reader
@@ -30,7 +30,7 @@ from impl.node.request.uploads import BodySource, Uploads, inline, unless_replac
 from impl.node.status import Member, Status
 from impl.node.topology import Topology
 from impl.protocol import events
-from impl.protocol.change import Change, Condition, holds, is_attempt_of, resolved
+from impl.protocol.change import Change, Condition, Result, holds, is_attempt_of, resolved
 from impl.protocol.events import Outcome
 from impl.protocol.membership import Membership
 from impl.protocol.read_leases import LEASED
@@ -165,6 +165,10 @@ class Node:
         self.check_room(path)
         slot, group = self._locate(path)
         return await self._uploads.store(body, slot, group, inline_bytes_max)
+
+    def is_logged(self, path: str) -> bool:
+        """Does an ordered log decide this path, in place of a register? See logged.py."""
+        return False
 
     def check_room(self, path: str) -> None:
         """Raises KeyTooLong if the path can never be archived, Overloaded while too much waits for the archive.
@@ -377,27 +381,30 @@ class Node:
                 raise locks.refusal(path, change, chosen.result.lock)
         if self._tiering is not None:
             await self._tiering.through(path, change, chosen, began_s)
-        applied, head = chosen.result.applied, present(chosen.result.head)
+        return self._written(path, change, chosen.result, chosen.outcome, chosen.committed_replicas)
+
+    def _written(self, path: str, change: Change, result: Result, outcome: Outcome, committed_replicas: int) -> Written:
+        applied, head = result.applied, present(result.head)
         reported = applied or head
         return Written(
-            outcome=chosen.outcome,
+            outcome=outcome,
             slot=self._locate(path)[0],
             generation=reported.generation if reported else 0,
             etag=reported.etag if reported else None,
             size_bytes=reported.size_bytes if reported else 0,
             deleted=reported.deleted if reported else False,
-            committed_replicas=chosen.committed_replicas,
+            committed_replicas=committed_replicas,
             version=reported.version if reported else NULL_VERSION,
             marker=reported.marker if reported else False,
-            is_id_taken=self._is_id_taken(change, chosen),
+            is_id_taken=self._is_id_taken(change, result),
             updated_at_ms=head.updated_at_ms if head else 0,
         )
 
-    def _is_id_taken(self, change: Change, chosen: Chosen) -> bool:
+    def _is_id_taken(self, change: Change, result: Result) -> bool:
         """Was nothing done because an earlier, different write used the same write id?"""
-        applied = chosen.result.applied
-        # not chosen.outcome, which is "applied" if an earlier proposal of this very call may have made the change
-        if chosen.result.outcome != "replayed" or applied is None:
+        applied = result.applied
+        # not `Chosen.outcome`, which is "applied" if an earlier proposal of this very call may have made the change
+        if result.outcome != "replayed" or applied is None:
             return False
         return not is_attempt_of(change, applied)
 

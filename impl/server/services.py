@@ -13,6 +13,7 @@ from impl.api.admin.buckets import BucketsAdmin
 from impl.api.admin.configuration import ConfigurationAdmin
 from impl.api.admin.encryption import EncryptionAdmin
 from impl.api.admin.lifecycle import LifecycleAdmin
+from impl.api.admin.log import LogAdmin
 from impl.api.admin.volumes import VolumesAdmin
 from impl.api.archive import ArchiveApi
 from impl.api.encryption.rotation import Rotation
@@ -34,6 +35,7 @@ from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import MasterKeys, configured
 from impl.keys.vault import Vault
 from impl.node.life.running import Running
+from impl.node.logged import LoggedNode
 from impl.server.administration import Administration
 from impl.server.block import BlockServer
 from impl.server.courier import RealCourier
@@ -113,6 +115,7 @@ class Services:
             ConfigurationAdmin(node.node, cluster_keys, random),
             EncryptionAdmin(rotation),
             LifecycleAdmin(s3.buckets),
+            LogAdmin(node.node.log if isinstance(node.node, LoggedNode) else None, s3.buckets),
             lakehouse.admin,
         )
         native = NativeApi(node.node, encryption, writers)

@@ -14,6 +14,7 @@ from impl.api.admin.endpoints import Endpoint, endpoint, endpoints_of
 from impl.api.admin.identity import IdentityAdmin
 from impl.api.admin.lifecycle import LifecycleAdmin
 from impl.api.admin.limits import LimitsAdmin
+from impl.api.admin.log import LogAdmin
 from impl.api.admin.membership import MembershipAdmin
 from impl.api.admin.nodes import NodesAdmin
 from impl.api.admin.openapi import document
@@ -49,6 +50,7 @@ SECTIONS: Final[tuple[type, ...]] = (
     DescriptionAdmin,
     EncryptionAdmin,
     LifecycleAdmin,
+    LogAdmin,
     SharingAdmin,
 )
 """The classes that declare operations. `impl/server/administration.py` makes one object of each."""

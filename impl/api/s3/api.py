@@ -12,10 +12,11 @@ import structlog
 from impl.access.auth import Verified, Verifier
 from impl.access.credentials import KeyRing
 from impl.api.encryption.service import Encryption
-from impl.api.http.exchange import Answer, Handler, Operation, Request, error_answer
+from impl.api.http.exchange import Answer, Handler, HeaderPairs, Operation, Request, error_answer
 from impl.api.http.routes import Route
 from impl.api.late_documents import check_again_at_end
 from impl.api.node_face import ObjectNode
+from impl.api.s3 import sequences
 from impl.api.s3.access import Access, Admitted, Place, checked_view
 from impl.api.s3.bucket.bucket_guard import BucketGuard
 from impl.api.s3.bucket.buckets import Buckets
@@ -110,8 +111,11 @@ class S3Api:
     async def handle(self, request: Request) -> Answer:
         """The answer to any request; never raises."""
         began_s = self._clock.monotonic_s()
+        seq: HeaderPairs = ()
         try:
-            answer = await self._answer(request)
+            with sequences.viewing(request) as view:
+                answer = await self._answer(request)
+            seq = sequences.headers_of(view)
         except Exception as error:
             if not isinstance(error, AmberioError):
                 log.exception("S3 request failed", path=request.path, request_id=request.request_id)
@@ -122,7 +126,7 @@ class S3Api:
         if _answers_instead_of_continue(request):
             request.keep_alive = False
         ids = (("x-amz-request-id", request.request_id), ("x-amz-id-2", self._node.node_id))
-        headers = (*ids, *answer.headers, *await self._cross_origin.headers(request))
+        headers = (*ids, *seq, *answer.headers, *await self._cross_origin.headers(request))
         return Answer(answer.status, headers, answer.body, answer.length)
 
     @property
@@ -202,6 +206,8 @@ class S3Api:
             locks.check_requested(admitted.call, self._node.quorum_time().earliest_ms)
         call = replicas.stamped(admitted.call, row.name) if STAMP_HEADER in given else admitted.call
         charge = charged(call)
+        if sequences.AT in given:
+            await sequences.go_back(call, row.name, self._node)
         try:
             served = await row.serve(self._handlers_for(admitted))(call)
         except S3Error as error:

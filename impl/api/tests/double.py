@@ -87,6 +87,9 @@ class NodeDouble:
     def quorum_time(self) -> QuorumTime:
         return QuorumTime(self.now_ms, self.now_ms)
 
+    def is_logged(self, path: str) -> bool:
+        return False
+
     def lag(self) -> None:
         return None
 

@@ -83,7 +83,7 @@ class Running:
 
     async def close(self) -> None:
         """Close all links, finish pending disk writes, end the trace, and release the directories."""
-        for jobs in self._jobs:
+        for jobs in reversed(self._jobs):
             await jobs.close()
         self._server.close()
         for task in self._tasks:

@@ -34,6 +34,7 @@ from impl.node.life.rejoiner import EVERY_S as REJOIN_EVERY_S
 from impl.node.life.rejoiner import Rejoiner
 from impl.node.life.running import Running
 from impl.node.life.wiring import Common, Serving, build, gather
+from impl.node.logged import LoggedNode
 from impl.node.moving.moves import Moves
 from impl.node.node import Node
 from impl.node.quorums import Quorums
@@ -101,7 +102,14 @@ async def start_node(
     serving.reader.on_behind, server.on_behind = upkeep.repair.is_behind, upkeep.repair.on_report
     seeing_room = BackgroundTask("room", opened.room.look, every(common.clock, ROOM_EVERY_S), rests_first=True)
     await rejoiner.trace_loss()
-    node = Node(common.topology, serving, tiering, status, common.tracer, clock=common.clock, random=doors.random)
+    kind = Node if settings.log.backend == "none" else LoggedNode
+    node = kind(common.topology, serving, tiering, status, common.tracer, clock=common.clock, random=doors.random)
+    logged = []
+    if isinstance(node, LoggedNode):
+        from impl.logtier.opening import open_service  # late: most nodes have no log
+
+        node.log = await open_service(settings, node_id, opened.locks)
+        logged.append(node.log)
     moves = _moves(common, serving, upkeep, node)
     server.on_call = moves.calls.serve
     common.peers.open()
@@ -120,7 +128,7 @@ async def start_node(
     tasks = (recovering, rejoining, marking, seeing_room, *upkeep.tasks)
     of_archive = (*tiering.tasks, tiering.importer.task) if tiering is not None else ()
     collectors = _collectors(common, serving, upkeep, tiering)
-    return Running(
+    running = Running(
         common,
         node,
         server,
@@ -134,6 +142,9 @@ async def start_node(
         background=BackgroundMetrics((*tasks, *of_archive, *moves.tasks)),
         locks=opened.locks,
     )
+    for service in logged:
+        running.run(service)
+    return running
 
 
 def _in_use(common: Common, serving: Serving, server: PeerServer, tiering: Tiering | None) -> InUse:

@@ -46,6 +46,7 @@ from impl.api.s3.wire.errors import (
 )
 from impl.api.s3.wire.shapes import CompletePart
 from impl.doors import Clock
+from impl.logtier.settings import UPLOAD_ID_END
 from impl.model import UPLOAD_PARTS_START, Attributes, Head, PartRef, Stored
 from impl.protocol.change import NO_CONDITION, Condition
 
@@ -104,6 +105,7 @@ class Multipart:
         bucket = call.found
         seed = f"{self._node.cluster_id} {call.request.request_id} {self._clock.now_ms()}"
         upload_id = id_start(bucket.creation_id) + hashlib.sha256(seed.encode()).hexdigest()[:32]
+        upload_id += UPLOAD_ID_END if self._node.is_logged(call.path) else ""
         attributes += lock_headers.of_upload(call.headers)
         attributes += ((_OWNER, call.verified.identity.owner),)
         attributes += upload_checksums.of_kind(kind)

@@ -1,0 +1,81 @@
+"""The log-authoritative tier: its marks, its restore drill, and restores of a bucket to a sequence number."""
+
+from typing import TYPE_CHECKING, Annotated
+
+import msgspec
+
+from impl.api.admin.endpoints import endpoint
+from impl.api.s3.bucket.buckets import Buckets
+from impl.errors import InvalidArgument
+from impl.logtier.reports import DrillReport, LogStatus, Rehydrated, Restored
+
+if TYPE_CHECKING:
+    from impl.logtier.service import LogService
+
+Seq = Annotated[int, msgspec.Meta(ge=0, lt=2**53)]
+
+
+class Release(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """Entries up to `seq` may be shipped."""
+
+    seq: Seq
+
+
+class Keys(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The keys of a bucket that begin with `prefix`; `after` is the `next_after` of the page before."""
+
+    bucket: str
+    prefix: str = ""
+    after: str | None = None
+
+
+class Restore(Keys, frozen=True, kw_only=True):
+    """Give keys the versions that they had at the sequence number `at`."""
+
+    at: Seq
+    dry_run: bool = False
+
+
+class LogAdmin:
+    """The operations on the tier; `service` is None on a node without one."""
+
+    def __init__(self, service: "LogService | None", buckets: Buckets) -> None:
+        self._service = service
+        self._buckets = buckets
+
+    @endpoint("GET", "/log", "GetLogStatus")
+    async def status(self) -> LogStatus:
+        """The marks of the log and its archive, and how far this node has come."""
+        return await self._log().status()
+
+    @endpoint("POST", "/log/release", "ReleaseLog")
+    async def release(self, asked: Release) -> LogStatus:
+        """Raise the log's low-water mark, where `log.low_water_mark` is `manual`."""
+        await self._log().tier.around.log.release(asked.seq)
+        return await self.status()
+
+    @endpoint("POST", "/log/drill", "RunRestoreDrill")
+    async def drill(self) -> DrillReport:
+        """Read all of the log's archive, and prove that it and the log together lack nothing."""
+        return await self._log().drill.run(is_full=True)
+
+    @endpoint("POST", "/buckets/{bucket}/restore", "RestoreBucket")
+    async def restore(self, asked: Restore) -> Restored:
+        """Restore a page of keys to a sequence number, by new writes. Go on from `next_after` until that is null."""
+        return await self._log().objects.restore(await self._prefix(asked), asked.at, asked.after, asked.dry_run)
+
+    @endpoint("POST", "/buckets/{bucket}/rehydrate", "RehydrateBucket")
+    async def rehydrate(self, asked: Keys) -> Rehydrated:
+        """Take a page of objects back into this node's hot tier. Go on from `next_after` until that is null."""
+        return await self._log().objects.rehydrate(await self._prefix(asked), asked.after)
+
+    def _log(self) -> "LogService":
+        if self._service is None:
+            raise InvalidArgument("this cluster has no log; see log.backend in docs/log-tier.md")
+        return self._service
+
+    async def _prefix(self, asked: Keys) -> str:
+        await self._buckets.require(asked.bucket)
+        if not self._log().tier.settings.decides(f"{asked.bucket}/"):
+            raise InvalidArgument(f"the bucket {asked.bucket} is not among log.buckets, so it has no log")
+        return f"{asked.bucket}/{asked.prefix}"

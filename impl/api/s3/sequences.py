@@ -1,0 +1,66 @@
+"""The headers by which S3 clients read a logged bucket as of a sequence number (docs/log-tier.md)."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+from impl.access.bucket import creation_id_of, path_of
+from impl.api.http.exchange import HeaderPairs, Request
+from impl.api.node_face import ObjectNode
+from impl.api.s3.call import Call
+from impl.api.s3.wire.errors import AccessDenied, InvalidArgument, InvalidRequest, NoSuchBucket
+from impl.logtier.viewpoint import VIEWPOINT, Viewpoint
+
+SEQ: Final = "x-amberio-seq"
+AT: Final = "x-amberio-at-seq"
+AT_LEAST: Final = "x-amberio-min-seq"
+_DIGITS_MAX: Final = 18
+_READS_OF_THE_PAST: Final = {
+    "GetObject": "s3:GetObjectVersion",
+    "HeadObject": "s3:GetObjectVersion",
+    "ListObjects": "s3:ListBucketVersions",
+    "ListObjectsV2": "s3:ListBucketVersions",
+    "ListObjectVersions": "s3:ListBucketVersions",
+}
+"""What each needs besides its usual permission: the past has objects that were deleted since."""
+
+
+@contextmanager
+def viewing(request: Request) -> Iterator[Viewpoint]:
+    """Let the node know from where this request reads. Raises InvalidArgument."""
+    at_least = request.header(AT_LEAST.encode())
+    view = Viewpoint(request.method in ("GET", "HEAD"), 0 if at_least is None else _number(AT_LEAST, at_least))
+    before = VIEWPOINT.set(view)
+    try:
+        yield view
+    finally:
+        VIEWPOINT.reset(before)
+        view.only_reads, view.at = False, None  # for tasks that the request has started, and that outlive it
+
+
+async def go_back(call: Call, operation: str, node: ObjectNode) -> None:
+    """Let an admitted call read at the number in its header AT, if the bucket was the same one then.
+
+    Raises InvalidRequest, InvalidArgument, AccessDenied, NoSuchBucket.
+    """
+    view = VIEWPOINT.get()
+    if view is None or operation not in _READS_OF_THE_PAST or not node.is_logged(f"{call.bucket}/"):
+        raise InvalidRequest(f"{AT} is for reads and lists of objects, in the buckets of log.buckets")
+    if call.authorizer is None:
+        raise AccessDenied()
+    call.authorizer.require(_READS_OF_THE_PAST[operation], call.target.key)
+    view.at = _number(AT, call.headers[AT])
+    then = await node.head(path_of(call.bucket))
+    if then is None or then.deleted or creation_id_of(then) != call.found.creation_id:
+        raise NoSuchBucket(BucketName=call.bucket)
+
+
+def headers_of(view: Viewpoint) -> HeaderPairs:
+    """The sequence number that an answer reflects, if it is about a logged bucket."""
+    return () if view.seen is None else ((SEQ, str(view.seen)),)
+
+
+def _number(name: str, text: str) -> int:
+    if not (text.isascii() and text.isdigit() and len(text) <= _DIGITS_MAX):
+        raise InvalidArgument(f"{name} is {text[:40]!r}; use a sequence number, as in the header {SEQ} of an answer")
+    return int(text)

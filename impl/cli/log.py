@@ -1,0 +1,120 @@
+"""`amberio log`: the log-authoritative tier, and the server of its log."""
+
+import asyncio
+import os
+import signal
+from contextlib import AsyncExitStack, ExitStack
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from impl.archive.opening import open_archive
+from impl.cli.declaring import AsJson, command, group
+from impl.cli.output import print_for_people, print_json, progress, size, table
+from impl.cli.session import CommandError, Session
+from impl.config.file import load
+from impl.config.settings import Settings
+from impl.doors import RealClock, RealDisk, RealRandom
+from impl.logtier import opening, reseeding
+from impl.logtier.cold.reader import Cold
+from impl.logtier.log.remote import LogServer
+from impl.logtier.trace import Trace
+
+Config = Annotated[Path, typer.Option("--config", "--conf", metavar="FILE", help="The nodes' configuration.")]
+
+app = group("Buckets that an ordered log decides: its marks, its restore drill, and its server.")
+
+
+@command(app, "log status")
+def status(session: Session) -> None:
+    """Show how far the log, the archive and the node have come."""
+    found = session.admin("GET", "/log")
+    rows = (
+        ("log", found["trimmed"] + 1, found["last"], size(found["log_bytes"])),
+        (f"hot tier of {found['node_id']}", found["purged"] + 1, found["applied"], size(found["hot_bytes"])),
+        ("archive", max(found["floor"], 1), found["hwm"], size(found["archive_bytes"])),
+    )
+    summary = "term {term}, low-water mark {lwm}, {runs} runs in the archive; {node_id} is a {role}".format(**found)
+    session.show(found, table(("where", "from", "to", "size"), rows), summary)
+
+
+@command(app, "log release 1200")
+def release(session: Session, seq: Annotated[int, typer.Argument(min=0, help="A sequence number.")]) -> None:
+    """Raise the low-water mark, so that entries up to it are shipped. For log.low_water_mark: manual."""
+    found = session.admin("POST", "/log/release", seq=seq)
+    session.show(found, f"the low-water mark is {found['lwm']}")
+
+
+@command(app, "log drill")
+def drill(session: Session) -> None:
+    """Read all of the log's archive, and prove that it can be restored from. Ends with 1 if it cannot."""
+    with progress("reading the archive"):
+        found = session.admin("POST", "/log/drill")
+    verdict = "NOT RESTORABLE" if found["problems"] else "restorable from {floor} to {last}".format(**found)
+    session.show(found, *found["problems"], f"{verdict}; read {size(found['read_bytes'])} in {found['runs']} runs")
+    raise typer.Exit(1 if found["problems"] else 0)
+
+
+@command(app, "log rehydrate photos --prefix 2026/")
+def rehydrate(
+    session: Session, bucket: str, prefix: Annotated[str, typer.Option(help="Only the keys that begin with this.")] = ""
+) -> None:
+    """Take objects back from the archive into the hot tier of the node at the endpoint."""
+    objects, size_bytes, after = 0, 0, None
+    with progress(f"reading {bucket}"):
+        while True:
+            page = session.admin("POST", f"/buckets/{bucket}/rehydrate", prefix=prefix, after=after)
+            objects, size_bytes = objects + page["objects"], size_bytes + page["size_bytes"]
+            if (after := page["next_after"]) is None:
+                break
+    session.show({"objects": objects, "size_bytes": size_bytes}, f"{objects:,} objects; fetched {size(size_bytes)}")
+
+
+@command(app, "log serve --conf config.yaml")
+def serve(config: Config) -> None:
+    """Serve the log in log.directory at log.address, until SIGTERM or SIGINT. For log.backend: server."""
+    settings = load(config, os.environ)
+    if settings.log.backend != "server":
+        raise CommandError(f"{config}: log.backend is {settings.log.backend}; only server needs this command")
+    asyncio.run(_serve(settings))
+
+
+@command(app, "log reseed --conf config.yaml")
+def reseed(config: Config, as_json: AsJson = False) -> None:
+    """After the log was lost, let an empty one continue from the archive. WHAT WAS NOT SHIPPED IS GIVEN UP."""
+    settings = load(config, os.environ)
+    if settings.log.backend == "none":
+        raise CommandError(f"{config}: log.backend is none; give the configuration of the nodes that had a log")
+    hwm, seq = asyncio.run(_reseed(settings))
+    if as_json:
+        print_json({"hwm": hwm, "seq": seq})
+    else:
+        print_for_people(f"the archive had the entries up to {hwm}; the log continues after {seq}")
+
+
+async def _serve(settings: Settings) -> None:
+    stop, (host, port) = asyncio.Event(), settings.log.address
+    for number in (signal.SIGTERM, signal.SIGINT):
+        asyncio.get_running_loop().add_signal_handler(number, stop.set)
+    with ExitStack() as locks:
+        served = opening.open_files(settings.log.directory or Path(), locks)
+        marks = (await served.fetch(0, 0)).marks
+        try:
+            server = await asyncio.start_server(LogServer(served, settings.auth.cluster_secret).serve, host, port)
+        except OSError as error:
+            raise CommandError(f"log.address is {host}:{port}: {error.strerror}; use a free port here") from None
+        print(f"serving the log at {host}:{port}; it ends at {marks.last}", flush=True)
+        await stop.wait()
+        server.close()
+
+
+async def _reseed(settings: Settings) -> tuple[int, int]:
+    clock, random = RealClock(), RealRandom()
+    async with AsyncExitStack() as closing:
+        ordered = opening.open_log(settings, closing.enter_context(ExitStack()))
+        closing.push_async_callback(ordered.close)
+        archive = await open_archive(settings.archive, True, clock, random, RealDisk())
+        closing.push_async_callback(archive.close)
+        cold = Cold(archive, settings.archive.key_prefix + settings.log.prefix, Trace())
+        return await reseeding.reseed(ordered, cold, f"reseed.{random.token()[:8]}", clock.now_ms())

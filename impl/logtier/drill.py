@@ -1,0 +1,83 @@
+"""The restore drill: reads the archive as a restore would, and proves that it and the log together lack nothing."""
+
+from impl.errors import ArchiveCorrupted, NotInArchive, NotReady
+from impl.logtier import heads
+from impl.logtier.cold.manifest import Manifest, Run, breaks
+from impl.logtier.cold.reader import ATTEMPTS_MAX, Cold
+from impl.logtier.reports import DrillReport
+from impl.logtier.tier import Tier
+from impl.logtier.trace import Trace
+
+
+class Drill:
+    """Runs never change, so the background drill reads each once, and then only checks that it is still there."""
+
+    def __init__(self, tier: Tier) -> None:
+        self._tier = tier
+        self._proved: dict[Run, tuple[set[str], set[str]]] = {}
+        """The parts that each run has, and those that it needs from earlier ones."""
+
+    async def run(self, is_full: bool = False) -> DrillReport:
+        """One drill; if it `is_full`, every byte is read again. Raises what log and archive raise if they are down."""
+        tier, around = self._tier, self._tier.around
+        cold = Cold(around.archive, around.prefix, Trace())  # nothing from a cache counts
+        if is_full:
+            self._proved.clear()
+        for _ in range(ATTEMPTS_MAX):
+            trimmed, purged = (await around.log.fetch(0, 0)).marks.trimmed, tier.hot.state.purged
+            manifest, _ = await cold.refresh()  # after the marks that must not be above its HWM
+            problems = [*breaks(manifest.runs), *await self._problems_of_runs(cold, manifest)]
+            if problems and not set(manifest.runs) <= set((await cold.refresh())[0].runs):
+                continue  # a compaction came between
+            fetched = await around.log.fetch(manifest.hwm, 0)
+            marks, hwm = fetched.marks, manifest.hwm
+            faults = {
+                f"the log was trimmed up to {trimmed}, but the archive ends at {hwm}": trimmed > hwm,
+                f"this node has purged up to {purged}, but the archive ends at {hwm}": purged > hwm,
+                f"the archive ends at {hwm}, above the log's low-water mark {marks.lwm}": hwm > marks.lwm,
+                f"the log has another entry {hwm} than the archive": (
+                    marks.trimmed <= hwm <= marks.last and fetched.previous != manifest.token
+                ),
+            }
+            problems += [text for text, is_found in faults.items() if is_found]
+            tier.meter.drilled(len(problems), around.clock.now_ms() / 1000)
+            return DrillReport(manifest.floor, hwm, marks.last, len(manifest.runs), cold.read_bytes, problems)
+        raise NotReady("the archive is compacted faster than the drill can read it; try again")
+
+    async def _problems_of_runs(self, cold: Cold, manifest: Manifest) -> list[str]:
+        self._proved = {run: self._proved[run] for run in manifest.runs if run in self._proved}
+        problems, parts = [], set[str]()
+        for run in manifest.runs:
+            try:
+                if (size_bytes := (await cold.archive.head(cold.prefix + run.name)).size_bytes) != run.size_bytes:
+                    raise ArchiveCorrupted(f"it has {size_bytes} bytes in place of {run.size_bytes}")
+                if run not in self._proved:
+                    self._proved[run] = await _read(cold, run, is_whole=run.last > manifest.floor)
+            except (NotInArchive, ArchiveCorrupted) as error:
+                problems.append(f"{run.name}: {error}")
+                continue
+            has, needs = self._proved[run]
+            parts |= has
+            if not problems and (missing := needs - parts):
+                problems.append(f"{run.name} needs {len(missing)} parts that are missing, such as {min(missing)}")
+        return problems
+
+
+async def _read(cold: Cold, run: Run, is_whole: bool) -> tuple[set[str], set[str]]:
+    """The parts that a run has and needs. Raises ArchiveCorrupted unless it has each entry once, if it `is_whole`."""
+    has, needs, seen, before = set[str](), set[str](), set[int](), ("", 0)
+    index = await cold.index(run)
+    async for row in cold.rows(run):
+        if (row.key, row.seq) <= before or row.seq in seen or not run.first <= row.seq <= run.last:
+            raise ArchiveCorrupted(f"entry {row.seq} is out of place")
+        if index.block_of(row.key, row.seq) is None:
+            raise ArchiveCorrupted(f"its index lacks entry {row.seq}")
+        before = (row.key, row.seq)
+        seen.add(row.seq)
+        needs.update(heads.parts_named(row))
+        if row.key.startswith(heads.PARTS_START):
+            has.add(row.key)
+    expected = run.last - run.first + 1 - run.skipped if is_whole else run.rows
+    if len(seen) != expected:
+        raise ArchiveCorrupted(f"it has {len(seen)} entries in place of {expected}")
+    return has, needs - has

@@ -1,0 +1,1 @@
+"""The ordered log: its interface, and its backends."""

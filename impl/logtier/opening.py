@@ -1,0 +1,59 @@
+"""Opens the log that the configuration names, and the tier of a node."""
+
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Final
+
+from impl.archive.opening import open_archive
+from impl.config.settings import Settings
+from impl.doors import RealClock, RealDisk, RealRandom
+from impl.errors import ConfigError
+from impl.logtier.log.face import Log
+from impl.logtier.log.file import FileLog
+from impl.logtier.log.remote import RemoteLog
+from impl.logtier.service import LogService
+from impl.logtier.tier import Surroundings
+from impl.logtier.trace import Trace
+from impl.storage.log.files import RealFiles
+
+HOT_DIRECTORY: Final = "hot"
+"""On a node's first disk."""
+
+
+def open_log(settings: Settings, locks: ExitStack) -> Log:
+    """The log, which need not be reachable yet. Raises ConfigError."""
+    own = settings.log
+    if own.backend == "redis":
+        from impl.logtier.log.redis import RedisLog  # late: its client takes a while to import
+
+        return RedisLog(own.url, own.password, own.name, own.timeout_s)
+    if own.backend == "server":
+        return RemoteLog(*own.address, settings.auth.cluster_secret, own.timeout_s)
+    return open_files(own.directory or Path(), locks)
+
+
+def open_files(directory: Path, locks: ExitStack) -> FileLog:
+    """The log in a directory, which stays locked until `locks` is closed. Raises ConfigError."""
+    files = RealFiles(directory)
+    try:
+        locks.enter_context(files.locked())
+    except BlockingIOError:
+        raise ConfigError(f"log.directory is {directory}: another process uses it; stop that first") from None
+    except OSError as error:
+        raise ConfigError(f"log.directory is {directory}: {error.strerror}; name a writable directory") from None
+    return FileLog(files, RealClock())
+
+
+async def open_service(settings: Settings, node_id: str, locks: ExitStack) -> LogService:
+    """The tier of a node, not started yet. Raises ConfigError."""
+    own, clock, random, trace = settings.log, RealClock(), RealRandom(), Trace()
+    if own.trace_file is not None:
+        try:
+            trace = Trace(locks.enter_context(RealDisk().open_to_append(own.trace_file)).write, node_id)
+        except OSError as error:
+            raise ConfigError(f"log.trace_file is {own.trace_file}: {error.strerror}; name a writable file") from None
+    files = RealFiles(settings.node(node_id).disks[0].path / HOT_DIRECTORY, is_data_only=own.wal.sync != "fsync")
+    ordered = open_log(settings, locks)
+    archive = await open_archive(settings.archive, False, clock, random, RealDisk())
+    around = Surroundings(ordered, archive, settings.archive.key_prefix + own.prefix, files, clock, random, trace)
+    return LogService(node_id, own, around, settings.limits.object_bytes_max)

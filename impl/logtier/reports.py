@@ -1,0 +1,51 @@
+"""What the tier tells its operators."""
+
+import msgspec
+
+
+class LogStatus(msgspec.Struct, frozen=True):
+    """The marks of log and archive, and how far one node has come. Reads are possible from `floor` to `last`."""
+
+    node_id: str
+    role: str
+    term: int
+    last: int
+    lwm: int
+    hwm: int
+    trimmed: int
+    floor: int
+    applied: int
+    purged: int
+    log_bytes: int
+    hot_bytes: int
+    archive_bytes: int
+    runs: int
+
+
+class DrillReport(msgspec.Struct, frozen=True):
+    """Without `problems`, the state at every sequence number from `floor` to `last` can be restored."""
+
+    floor: int
+    hwm: int
+    last: int
+    runs: int
+    read_bytes: int
+    problems: list[str]
+
+
+class Restored(msgspec.Struct):
+    """What a page of a restore did, or would do. `locked` are the paths that were left because of an object lock."""
+
+    restored: int = 0
+    deleted: int = 0
+    unchanged: int = 0
+    locked: list[str] = []
+    next_after: str | None = None
+
+
+class Rehydrated(msgspec.Struct, frozen=True):
+    """A page of so many objects is in the hot tier, and `size_bytes` had to be fetched for that."""
+
+    objects: int
+    size_bytes: int
+    next_after: str | None

@@ -1,0 +1,128 @@
+"""The tier of a running node: its background tasks, its status and its metrics."""
+
+from collections import deque
+from collections.abc import Iterator
+from typing import Final
+
+import structlog
+from prometheus_client import Metric
+
+from impl import metrics
+from impl.background import BackgroundTask, every
+from impl.logtier.drill import Drill
+from impl.logtier.objects import Objects
+from impl.logtier.reports import LogStatus
+from impl.logtier.settings import LogSettings
+from impl.logtier.shipper import Shipper
+from impl.logtier.tier import Surroundings, Tier
+
+LOOK_EVERY_S: Final = 0.25
+FOLLOW_REST_S: Final = 0.005
+"""So that under load, entries are fetched in batches."""
+FAILED_REST_S: Final = 0.5
+SAMPLES_MAX: Final = 4096
+
+log = structlog.get_logger(__name__)
+
+
+class LogService:
+    """Its `tasks` must be started, and `close` called; it closes log and archive, too."""
+
+    def __init__(self, node_id: str, settings: LogSettings, around: Surroundings, object_bytes_max: int) -> None:
+        self.tier = tier = Tier(settings, around)
+        self.objects = Objects(tier, object_bytes_max)
+        self.drill = Drill(tier)
+        self.shipper = shipper = Shipper(tier, node_id)
+        self.is_follower = node_id in settings.followers
+        self._node_id = node_id
+        self._lag_bytes = 0
+        self._applied_at: deque[tuple[int, float]] = deque()
+        clock, often_s = around.clock, min(LOOK_EVERY_S, settings.ship_every_s)
+        self._following = BackgroundTask("log following", tier.follow, self._rest_of_following, rests_first=False)
+        self.tasks: tuple[BackgroundTask, ...] = (
+            self._following,
+            BackgroundTask("log purging", tier.purge, every(clock, min(1.0, settings.ship_every_s)), rests_first=False),
+            BackgroundTask("log lag", self._measure_lag, every(clock, 2 * often_s), rests_first=True),
+        )
+        if not self.is_follower:
+            self.tasks += (
+                BackgroundTask("log lease", shipper.elect, every(clock, settings.lease_s / 3), rests_first=False),
+                BackgroundTask("log shipping", shipper.ship, every(clock, often_s), rests_first=True),
+                BackgroundTask("log compaction", shipper.compact, every(clock, 4 * often_s), rests_first=True),
+                BackgroundTask("log drill", self._drill, every(clock, settings.drill_every_s), rests_first=True),
+            )
+
+    async def status(self) -> LogStatus:
+        """Asks the log and the archive."""
+        tier = self.tier
+        manifest, _ = await tier.cold.refresh()
+        marks, state = (await tier.around.log.fetch(0, 0)).marks, tier.hot.state
+        return LogStatus(
+            node_id=self._node_id,
+            role="follower" if self.is_follower else "member" if self.shipper.writer is None else "shipper",
+            term=marks.term,
+            last=marks.last,
+            lwm=marks.lwm,
+            hwm=manifest.hwm,
+            trimmed=marks.trimmed,
+            floor=manifest.floor,
+            applied=state.applied,
+            purged=state.purged,
+            log_bytes=marks.size_bytes,
+            hot_bytes=state.size_bytes,
+            archive_bytes=sum(run.size_bytes for run in manifest.runs),
+            runs=len(manifest.runs),
+        )
+
+    async def close(self) -> None:
+        for task in self.tasks:
+            await task.close()
+        await self.tier.close()
+        await self.tier.around.log.close()
+        await self.tier.around.archive.close()
+
+    def collect(self) -> Iterator[Metric]:
+        """The metrics of the tier."""
+        tier, meter, state = self.tier, self.tier.meter, self.tier.hot.state
+        waited_s = tier.around.clock.monotonic_s() - self._applied_at[0][1] if self._applied_at else 0.0
+        yield metrics.LOG_LWM.of(tier.applier.marks.lwm)
+        yield metrics.LOG_HWM.of(tier.cold.manifest.hwm)
+        yield metrics.LOG_CURRENT_SEQ.of(state.applied)
+        yield metrics.LOG_TERM.of(self.shipper.writer.term if self.shipper.writer else 0)
+        yield metrics.LOG_APPENDS.by({(each,): meter.appends[each] for each in ("appended", "conflict", "full")})
+        yield metrics.LOG_READS.by({("hot",): meter.hot_reads, ("archive",): meter.cold_reads})
+        yield metrics.LOG_LAG_BYTES.of(self._lag_bytes)
+        yield metrics.LOG_LAG_SECONDS.of(waited_s)
+        yield metrics.LOG_SHIPPED_SEGMENTS.of(meter.shipped_segments)
+        yield metrics.LOG_SHIPPING_ERRORS.of(meter.shipping_errors)
+        yield metrics.LOG_COMPACTIONS.of(meter.compactions)
+        yield metrics.LOG_REHYDRATED_BYTES.of(meter.rehydrated_bytes)
+        yield metrics.LOG_REBUILDS.of(meter.rebuilds)
+        yield metrics.LOG_DRILL_PROBLEMS.of(meter.drill_problems)
+        yield metrics.LOG_DRILL_PASSED_SECONDS.of(meter.drilled_s)
+        yield metrics.LOG_HOT_BYTES.of(state.size_bytes)
+        yield metrics.LOG_RECOVERY_SECONDS.of(meter.recovery_s)
+        yield metrics.LOG_WAL_WRITE_SECONDS.by({(): meter.wal_write})
+        yield metrics.LOG_CHECKPOINT_SECONDS.by({(): meter.checkpoint})
+        if (engine := tier.hot.engine) is not None:
+            pool, wal = engine.pager.pool, engine.pager.wal
+            yield metrics.LOG_POOL_HIT_RATE.of(pool.hits / max(pool.hits + pool.misses, 1))
+            yield metrics.LOG_POOL_BYTES.of(pool.size_bytes)
+            yield metrics.LOG_POOL_EVICTIONS.of(pool.evictions)
+            yield metrics.LOG_WAL_SEGMENTS.of(wal.segments)
+            yield metrics.LOG_WAL_BYTES.of(wal.end - wal.start)
+
+    async def _rest_of_following(self) -> None:
+        await self.tier.around.clock.sleep(FAILED_REST_S if self._following.is_due else FOLLOW_REST_S)
+
+    async def _measure_lag(self) -> None:
+        hwm, applied, samples = self.tier.cold.manifest.hwm, self.tier.hot.state.applied, self._applied_at
+        while samples and samples[0][0] <= hwm:
+            samples.popleft()
+        if applied > (samples[-1][0] if samples else hwm) and len(samples) < SAMPLES_MAX:
+            samples.append((applied, self.tier.around.clock.monotonic_s()))
+        self._lag_bytes = await self.tier.hot.run(lambda engine: engine.bytes_above(hwm)) if samples else 0
+
+    async def _drill(self) -> None:
+        if self.shipper.writer is not None and (problems := (await self.drill.run()).problems):
+            log.error("the restore drill has failed", problems=problems[:10])

@@ -1,0 +1,115 @@
+"""A node on which an ordered log decides some paths (impl/logtier). All other paths are registers, as on any node."""
+
+from collections.abc import AsyncIterator
+from contextlib import aclosing
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from impl.errors import InvalidArgument, NeverWritten
+from impl.logtier.settings import names_a_bucket
+from impl.logtier.viewpoint import VIEWPOINT, Viewpoint
+from impl.model import INLINE_BODY_BYTES_MAX, Head, Stored
+from impl.node.node import LIST_LIMIT_MAX, Node, Written
+from impl.node.request import locks
+from impl.node.request.lister import Listing
+from impl.node.request.uploads import BodySource
+from impl.protocol.change import Change, resolved
+
+if TYPE_CHECKING:
+    from impl.logtier.service import LogService
+
+
+class LoggedNode(Node):
+    """`log` must be set before the first request."""
+
+    log: "LogService"
+
+    def is_logged(self, path: str) -> bool:
+        return self.log.tier.settings.decides(path)
+
+    def check_room(self, path: str) -> None:
+        if not self.is_logged(path):  # the log itself says when it is full
+            super().check_room(path)
+
+    async def store(self, path: str, body: BodySource, inline_bytes_max: int = INLINE_BODY_BYTES_MAX) -> Stored:
+        if not self.is_logged(path):
+            return await super().store(path, body, inline_bytes_max)
+        return await self.log.objects.store(body, inline_bytes_max)
+
+    async def await_archive(self, path: str, head: Head) -> None:
+        if not self.is_logged(path):
+            await super().await_archive(path, head)
+
+    async def restore(self, path: str) -> int:
+        if not self.is_logged(path):
+            return await super().restore(path)
+        head = await self.head(path)
+        if head is None or head.deleted:
+            raise NeverWritten(f"{path!r} was never written, or is deleted")
+        for part in head.parts:
+            await self.log.objects.part(part)
+        return head.size_bytes
+
+    async def head(self, path: str) -> Head | None:
+        if not self.is_logged(path):
+            return await super().head(path)
+        return await self.log.objects.head(path, await self._point())
+
+    def body(self, path: str, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]:
+        return self.log.objects.body(head, start, end) if self.is_logged(path) else super().body(path, head, start, end)
+
+    async def list(
+        self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool = False
+    ) -> Listing:
+        if not 1 <= limit <= LIST_LIMIT_MAX:
+            raise InvalidArgument(f"limit is {limit}; use 1 to {LIST_LIMIT_MAX}")
+        if names_a_bucket(prefix):
+            lister = self._list_log if self.is_logged(prefix) else super().list
+            return await lister(prefix, limit, after, include_deleted, with_older)
+        registers = await super().list(prefix, limit, after, include_deleted, with_older)
+        logged = await self._list_log(prefix, limit, after, include_deleted, with_older)
+        end = min((page.next_after for page in (registers, logged) if page.next_after is not None), default=None)
+        items = [item for item in registers.items if not self.is_logged(item[0])] + logged.items
+        items = sorted((item for item in items if end is None or item[0] <= end), key=lambda item: item[0])
+        return Listing(items[:limit], items[limit - 1][0] if len(items) > limit else end)
+
+    async def _list_log(
+        self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool
+    ) -> Listing:
+        items: list[tuple[str, Head]] = []
+        async with aclosing(self.log.objects.heads(prefix, after, await self._point(), limit + 1)) as heads:
+            async for path, head in heads:
+                if self.is_logged(path) and (include_deleted or not head.deleted or (with_older and head.version_ids)):
+                    if len(items) == limit:
+                        return Listing(items, items[-1][0])
+                    items.append((path, replace(head, body=None)))
+        return Listing(items, None)
+
+    async def _point(self) -> int:
+        """The sequence number at which the current request reads."""
+        tier, view = self.log.tier, VIEWPOINT.get() or Viewpoint()
+        if view.at is not None:
+            await tier.at_least(view.at)
+            seq = view.at
+        elif view.only_reads and self.log.is_follower:
+            seq = await tier.at_least(view.at_least, tier.settings.follower_lag_s)
+        else:
+            await tier.now()
+            seq = await tier.at_least(view.at_least)
+        view.seen = seq
+        return seq
+
+    async def _bring_back(self, path: str, change: Change) -> Change:
+        return change if self.is_logged(path) else await super()._bring_back(path, change)
+
+    async def _change(self, path: str, change: Change) -> Written:
+        if not self.is_logged(path):
+            return await super()._change(path, change)
+        seq, result = await self.log.objects.change(path, change)
+        change = resolved(change, result.head)
+        if result.is_forbidden:
+            raise locks.refusal(path, change, result.lock)
+        if (view := VIEWPOINT.get()) is not None:
+            view.seen = max(seq, view.seen or 0)
+        return self._written(path, change, result, result.outcome, committed_replicas=1)

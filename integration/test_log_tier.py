@@ -1,0 +1,180 @@
+"""The log-authoritative tier as its users see it: boto3 and `amberio`, on a real node with the log in its files."""
+
+import random
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from impl import metrics
+from impl.logtier.reseeding import ERA
+from impl.tests.moved import assert_moved
+from integration.cluster import running, wait_until
+from integration.logged import Logged, contents, seq_of
+from integration.s3_cluster import refused
+
+LARGE = random.Random(1).randbytes(5 * 2**20 + 17)
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Logged]:
+    small = {"drill_every_s": 0.3, "pool_bytes": 100_000, "wal": {"segment_bytes": 100_000}}
+    with running(started := Logged(tmp_path_factory.mktemp("log"), 1, settings=small)):
+        started.client().create_bucket(Bucket="logged")
+        started.client().create_bucket(Bucket="plain")
+        yield started
+
+
+def test_a_logged_bucket_is_an_ordinary_one_beside_the_others(node: Logged) -> None:
+    s3 = node.client()
+    first = s3.put_object(Bucket="logged", Key="a/small", Body=b"one", IfNoneMatch="*")
+    with refused("PreconditionFailed"):
+        s3.put_object(Bucket="logged", Key="a/small", Body=b"two", IfNoneMatch="*")
+    assert seq_of(s3.put_object(Bucket="logged", Key="a/small", Body=b"two", IfMatch=first["ETag"])) > seq_of(first)
+    upload = {"Bucket": "logged", "Key": "a/large"}
+    upload["UploadId"] = s3.create_multipart_upload(**upload)["UploadId"]
+    parts = [
+        {"PartNumber": number, "ETag": s3.upload_part(**upload, PartNumber=number, Body=body)["ETag"]}
+        for number, body in enumerate((LARGE, b"end"), 1)
+    ]
+    assert [each["Key"] for each in s3.list_multipart_uploads(Bucket="logged")["Uploads"]] == ["a/large"]
+    s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
+    s3.copy_object(Bucket="plain", Key="copy", CopySource="logged/a/large")
+    node.await_shipped()
+    assert s3.get_object(Bucket="plain", Key="copy")["Body"].read() == LARGE + b"end"
+    assert (
+        s3.get_object(Bucket="logged", Key="a/large", Range="bytes=1048570-1048590")["Body"].read()
+        == (LARGE[1048570:1048591])
+    )
+    assert [each["Name"] for each in s3.list_buckets()["Buckets"]] == ["logged", "plain"]
+    assert "x-amberio-seq" not in s3.head_object(Bucket="plain", Key="copy")["ResponseMetadata"]["HTTPHeaders"]
+    with refused("BucketNotEmpty"):
+        s3.delete_bucket(Bucket="logged")
+
+
+def test_the_past_can_be_read_and_restored_and_a_restore_undone(node: Logged) -> None:
+    s3 = node.client()
+    for key in ("kept", "changed", "deleted"):
+        then = seq_of(s3.put_object(Bucket="logged", Key=f"past/{key}", Body=key.encode() * 20_000))
+    before = contents(s3)
+    s3.put_object(Bucket="logged", Key="past/changed", Body=b"new")
+    s3.put_object(Bucket="logged", Key="past/added", Body=b"new")
+    s3.delete_object(Bucket="logged", Key="past/deleted")
+    after = contents(s3)
+    assert contents(node.client(at_seq=then)) == before != after
+    restore = ("restore", "bucket", "logged", "--prefix", "past/", "--at")
+    planned = node.json(*restore, then, "--dry-run")
+    assert contents(s3) == after
+    assert node.json(*restore, then) == planned
+    assert (planned["restored"], planned["deleted"], planned["unchanged"]) == (2, 1, 1)
+    assert contents(s3) == before
+    node.json(*restore, planned["before"])
+    assert contents(s3) == after
+
+
+def test_the_past_needs_the_right_to_read_versions_and_ends_with_its_bucket(node: Logged) -> None:
+    alice = node.client(account="alice")
+    alice.create_bucket(Bucket="other")
+    policy = '{"Statement": [{"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "%s"}]}'
+    alice.put_bucket_policy(Bucket="other", Policy=policy % "arn:aws:s3:::other/*")
+    then = seq_of(alice.put_object(Bucket="other", Key="secret", Body=b"withdrawn"))
+    assert node.client(account="bob").get_object(Bucket="other", Key="secret")["Body"].read() == b"withdrawn"
+    with refused("AccessDenied"):
+        node.client(account="bob", at_seq=then).get_object(Bucket="other", Key="secret")
+    alice.delete_object(Bucket="other", Key="secret")
+    alice.delete_bucket(Bucket="other")
+    node.client(account="bob").create_bucket(Bucket="other")
+    with refused("NoSuchBucket"):
+        node.client(account="bob", at_seq=then).get_object(Bucket="other", Key="secret")
+
+
+@pytest.mark.parametrize(
+    ("bucket", "seq", "code"),
+    [("plain", 1, "InvalidRequest"), ("logged", "x", "InvalidArgument"), ("logged", 10**9, "InvalidArgument")],
+)
+def test_a_sequence_number_that_means_nothing_is_refused(node: Logged, bucket: str, seq: object, code: str) -> None:
+    with refused(code):
+        node.client(at_seq=seq).list_objects_v2(Bucket=bucket)
+
+
+def test_no_client_can_write_over_the_archive_of_the_log(node: Logged) -> None:
+    before = node.status()["last"]
+    assert node.request("PUT /_/api/v1/blobs/_amberio-log/manifest", b"mine").status == 201
+    assert node.status()["last"] == before + 1, "it is an entry, and not a register that is written back"
+    assert node.json("log", "drill")["problems"] == []
+
+
+def test_the_metrics_move(node: Logged) -> None:
+    s3 = node.client()
+    for round in range(4):
+        s3.put_object(Bucket="logged", Key=f"metrics/{round}", Body=LARGE[round : round + 200_000])
+        node.await_shipped()
+    wait_until(lambda: node.status()["hot_bytes"] <= 100_000 and node.status()["runs"] < 6)
+    assert node.json("log", "rehydrate", "logged", "--prefix", "metrics/")["size_bytes"] >= 200_000
+    wait_until(lambda: b"drill_passed_timestamp_seconds 0.0" not in node.request("GET /_metrics").body)
+    assert_moved(
+        node.request("GET /_metrics").body,
+        metrics.LOG_LWM,
+        metrics.LOG_HWM,
+        metrics.LOG_CURRENT_SEQ,
+        metrics.LOG_TERM,
+        metrics.LOG_APPENDS,
+        metrics.LOG_READS,
+        metrics.LOG_SHIPPED_SEGMENTS,
+        metrics.LOG_COMPACTIONS,
+        metrics.LOG_REHYDRATED_BYTES,
+        metrics.LOG_DRILL_PASSED_SECONDS,
+        metrics.LOG_POOL_HIT_RATE,
+        metrics.LOG_POOL_BYTES,
+        metrics.LOG_POOL_EVICTIONS,
+        metrics.LOG_WAL_SEGMENTS,
+        metrics.LOG_WAL_BYTES,
+        metrics.LOG_RECOVERY_SECONDS,
+        metrics.LOG_WAL_WRITE_SECONDS,
+        metrics.LOG_CHECKPOINT_SECONDS,
+    )
+
+
+@pytest.mark.deep
+def test_a_node_that_lost_its_disk_has_all_that_was_acknowledged_shipped_or_not(tmp_path: Path) -> None:
+    with running(node := Logged(tmp_path, 1, settings={"low_water_mark": "manual", "buckets": ["*"]})):
+        s3 = node.client()
+        s3.create_bucket(Bucket="logged")
+        released = seq_of(s3.put_object(Bucket="logged", Key="shipped", Body=LARGE))
+        s3.put_object(Bucket="logged", Key="waiting", Body=LARGE[::-1])
+        assert node.status()["hwm"] == 0
+        node.json("log", "release", released)
+        wait_until(lambda: node.status()["trimmed"] == released)
+        node.kill("n1")
+        shutil.rmtree(node.disk("n1"))
+        node.start("n1")
+        assert contents(s3) == {"shipped": LARGE, "waiting": LARGE[::-1]}
+        assert node.status()["hwm"] == released
+
+
+@pytest.mark.deep
+def test_after_a_lost_log_nothing_is_served_until_it_is_reseeded_and_no_id_is_used_again(tmp_path: Path) -> None:
+    with running(node := Logged(tmp_path, 1, settings={"low_water_mark": "manual"})):
+        s3 = node.client()
+        s3.create_bucket(Bucket="logged")
+        s3.put_bucket_versioning(Bucket="logged", VersioningConfiguration={"Status": "Enabled"})
+        shipped = s3.put_object(Bucket="logged", Key="key", Body=b"shipped")
+        node.json("log", "release", seq_of(shipped))
+        node.await_shipped()
+        lost = s3.put_object(Bucket="logged", Key="key", Body=b"lost")
+        node.kill("n1")
+        shutil.rmtree(tmp_path / "log")
+        node.start("n1")
+        with refused("ServiceUnavailable"):
+            s3.put_object(Bucket="logged", Key="key", Body=b"too early")
+        node.stop("n1")
+        assert node.json("log", "reseed", "--config", node.config("n1"))["hwm"] == seq_of(shipped)
+        node.start("n1")
+        assert contents(s3) == {"key": b"shipped"}
+        new = s3.put_object(Bucket="logged", Key="key", Body=b"new")
+        assert seq_of(new) > ERA and new["VersionId"] not in (shipped["VersionId"], lost["VersionId"])
+        node.json("log", "release", seq_of(new))
+        node.await_shipped()
+        assert node.json("log", "drill")["problems"] == []
+        assert s3.get_object(Bucket="logged", Key="key", VersionId=new["VersionId"])["Body"].read() == b"new"
