@@ -25,7 +25,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has found objects with too few verified copies."
-          description: Start or replace the nodes that are down, run `amberio heal`, and then `amberio durability` again.
+          description: Start or replace the nodes that are down, and run `amberio heal`, which counts again.
 
       - alert: AmberioNodeNotServing
         expr: amberio_check_failing{check="serving"} == 1

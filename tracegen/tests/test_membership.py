@@ -1,14 +1,50 @@
-"""TLC replays a simulated cluster whose membership changes, and refuses one that counts the wrong quorums."""
+"""Clusters whose membership changes: drawn by the swarm, simulated or real, and replayed by TLC."""
 
 import asyncio
+import tomllib
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from tracegen import scenario as scenarios
+from tracegen.backend.choice import carry_out_on
 from tracegen.checking import verify
 from tracegen.places import RunPlaces
+from tracegen.swarm import draw_changes
+from tracegen.swarm.corners import scenario_of
 from tracegen.swarm.trial import try_seed
+from tracegen.tests.engine import need_engine
+from tracegen.writing import to_toml
+
+
+def test_the_swarm_draws_every_kind_of_change_and_clusters_of_sixteen() -> None:
+    drawn = [scenario_of(seed) for seed in draw_changes.SEEDS[:100]]
+    for each in drawn:
+        assert replace(scenarios.parse(tomllib.loads(to_toml(each)), each.path), path=each.path) == each
+        assert all(fault.ends_s < each.duration_s for fault in each.faults)
+    words = {word.strip(";") for each in drawn for word in each.cluster.changes.split()}
+    assert words >= {"add", "remove", "replace", "dead", "weight", "factor", "pause", "n16"}
+
+
+@pytest.mark.simulations
+@pytest.mark.parametrize("seed", draw_changes.SEEDS[:8])
+def test_drawn_changes_lose_nothing(seed: int, tmp_path: Path) -> None:
+    assert try_seed(seed, (), tmp_path).found == ()
+
+
+@pytest.mark.parametrize(
+    "backend", [pytest.param("process", marks=pytest.mark.deep), pytest.param("docker", marks=pytest.mark.containers)]
+)
+def test_real_nodes_are_replaced_beside_partitions(backend: str, tmp_path: Path) -> None:
+    if backend == "docker":
+        need_engine()
+    places = RunPlaces(tmp_path / "run")
+    report = asyncio.run(carry_out_on(backend, scenarios.find("members-cut-in-a-move"), 1, places))
+    assert report.problems == []
+    assert any(b'"event":"Copy"' in file.read_bytes() for file in places.traces.glob("n4.*"))
+    checked = asyncio.run(verify(places, "--jvms=1"))
+    assert not checked.verdict.refused, checked.text
 
 
 @pytest.mark.deep

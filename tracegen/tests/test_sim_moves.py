@@ -12,7 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from impl.cluster import epochs
-from impl.errors import NoQuorum, OutcomeUnknown
+from impl.errors import Conflict, NoQuorum, OutcomeUnknown
 from impl.model import CONTROL_START, INLINE_BODY_BYTES_MAX, Head
 from impl.node.life.running import Running
 from impl.node.moving import moves, transfer
@@ -179,6 +179,21 @@ def test_the_only_receiver_comes_back_without_its_disk_if_the_source_has_all(
         assert await cluster.head("n2", "kept") is not None
 
     run(ClusterShape(nodes=2, spares=1, factor=1, min_write_replicas=1, slots=1), tmp_path, story)
+
+
+def test_if_writes_need_all_replicas_a_node_is_replaced_only_under_its_name(tmp_path: Path) -> None:
+    async def story(cluster: Operated) -> None:
+        await cluster.put("kept", 1)
+        with pytest.raises(Conflict, match="on an empty disk"):
+            await cluster.ask_for(NodeChange("n3", "dead"))
+        await cluster.kill("n3")
+        await cluster.lose_disk("n3")
+        await cluster.start_node("n3")
+        await asyncio.sleep(2)
+        await cluster.put("later", 1)
+        assert await cluster.head("n3", "kept") is not None
+
+    run(ClusterShape(min_write_replicas=3, slots=1), tmp_path, story)
 
 
 @pytest.mark.deep
