@@ -138,7 +138,7 @@ HasPromiseOf(r, e) ==
 ReplayCopy(e) ==
     LET n == Copy_node(e)
         b == Copy_ballot(e)
-        moving == ViewOf(CHOOSE each \in All(K_Enter) : Enter_epoch(each) = Copy_move(e))
+        moving == ViewOf(CHOOSE each \in All(K_Enter) : Enter_move(each) = Copy_move(e))
     IN
     /\ Copy_was_promised(e) = promised[n]
     /\ Copy_was_accepted(e) = accepted[n]

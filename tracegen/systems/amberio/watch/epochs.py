@@ -65,7 +65,7 @@ class Epochs:
         self._view = dict.fromkeys(register.nodes, self._first)
         self._began = dict(self._view)
         self._gathered = dict(self._view)
-        self._views = {event.epoch: event for event in entered}
+        self._moves = {event.move: event for event in entered}
         self._reports = {event.id: event for event in behaviour if type(event) is events.Report}
         self._copied: dict[str, int] = {}
         self._out: set[str] = set()
@@ -133,7 +133,7 @@ class Epochs:
         return "HaveReceived(view[n])" if is_finished and not set(before.target) <= done.union(before.source) else ""
 
     def _copy(self, event: events.Copy) -> str:
-        register, node, moving = self._register, event.node, self._views[event.move]
+        register, node, moving = self._register, event.node, self._moves[event.move]
         if wrong := register.not_adoptable(event):
             return wrong
         ballot, promised = event.ballot or (), event.promised or ()
