@@ -84,12 +84,14 @@ async def carry_out(
     notify: Notify = lambda _: None,
     clock: RunClock | None = None,
     inspected: Inspected | None = None,
+    operators: Operators | None = None,
     flush_traces: Callable[[], None] = lambda: None,
 ) -> RunReport:
     """Carry out the run and write its directory. Raises HarnessError if that fails; the cluster is stopped in any case.
 
     An `inspected` cluster must answer its requests, repair itself and accept new writes in time once all faults are
-    healed. `flush_traces` writes the nodes' buffered trace events to their files.
+    healed. `flush_traces` writes the nodes' buffered trace events to their files. `operators` follow the scenario's
+    changes of membership, by default through the admin API.
     """
     places.make()
     # the history gets its name last: the checker judges no run without one
@@ -98,7 +100,7 @@ async def carry_out(
     run = _Run(scenario, seed, cluster, recorder, notify)
     try:
         try:
-            await run.start(needs_operators=inspected is None)
+            await run.start(operators or RemoteOperators(cluster, scenario.cluster, str(seed)))
             await run.load_and_break()
             held = Held(places.traces)
             if inspected is not None:
@@ -154,8 +156,7 @@ class _Run:
         self._stopped: tuple[str, ...] = ()
         self.injections: list[Injection] = []
 
-    async def start(self, *, needs_operators: bool) -> None:
-        """A simulated cluster brings its own operators."""
+    async def start(self, operators: Operators) -> None:
         with self._stage("start"):
             self._notify(f"starting {len(self._cluster.nodes)} nodes")
             await self._cluster.start(existing(self._shared, self._scenario.archive.holds))
@@ -170,9 +171,9 @@ class _Run:
                     self._cluster, str(self._seed), lambda: self._recorder.clock.now_us() // 1000
                 )
                 await self._drill.begin()
-            if needs_operators and self._scenario.cluster.changes != "none":
-                self._operators = RemoteOperators(self._cluster, self._scenario.cluster, str(self._seed))
-                await self._operators.begin()
+            if self._scenario.cluster.changes != "none":
+                self._operators = operators
+                await operators.begin()
 
     async def load_and_break(self) -> None:
         """Load the cluster while faults are injected. Returns when both are over and every fault is healed."""

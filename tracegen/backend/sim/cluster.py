@@ -160,8 +160,7 @@ class SimCluster:
         self._drill = DRILLS[shape.drill](self, seed, self._now_ms) if shape.drill in DRILLS else None
         for node in self._nodes.values():
             node.courier = SimCourier(self._drill, f"{seed}/{node.name}") if self._drill else None
-        operators = MembershipDrill(tuple(self._nodes.values()), shape, seed) if shape.changes != "none" else None
-        self._drills = [drill for drill in (operators, self._drill) if drill is not None]
+        self.operators = MembershipDrill(tuple(self._nodes.values()), shape, seed)
         self._rest = Rest(tuple(self._nodes.values()), shape, archive)
         self.pace = random.Random(f"{seed}/pace") if shape.limits == "small" else None
         """Draws how slowly clients send and take bodies; None if they do so at once."""
@@ -247,12 +246,12 @@ class SimCluster:
         await asyncio.gather(*(node.start(is_new=True) for node in self._nodes.values()))
         await asyncio.sleep(0.1)  # until they are connected
         self._keep_watch()
-        for drill in self._drills:
-            await drill.begin()
+        if self._drill is not None:
+            await self._drill.begin()
 
     async def end_drill(self) -> list[str]:
         """See `run.Inspected`."""
-        return [line for drill in self._drills for line in await drill.end()]
+        return await self._drill.end() if self._drill is not None else []
 
     async def unrepaired(self) -> list[str]:
         """See `run.Inspected`. From now on, clients are prompt."""

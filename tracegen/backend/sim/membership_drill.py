@@ -40,7 +40,9 @@ class MembershipDrill(Operators):
             await super().run(step)
 
     async def end(self) -> list[str]:
-        return await super().end() or self.late or self._left_behind
+        found = await super().end()
+        late, self.late = self.late, []  # a finding here, not an excuse
+        return found or late or self._left_behind
 
     async def send(self, topic: Topic, request: Request) -> bool:
         node = self.chance.choice(self._nodes)

@@ -59,6 +59,7 @@ def simulate(
             notify=notify,
             clock=clock,
             inspected=cluster if must_live else None,
+            operators=cluster.operators,
             flush_traces=cluster.flush_traces,
         )
 
