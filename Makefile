@@ -46,6 +46,7 @@ model: .venv/.ready  ## check every bounded model and refute every broken twin (
 	$(BIN)/checker model --spec quota
 	$(BIN)/checker model --spec leases
 	$(BIN)/checker model --deep --spec membership
+	$(BIN)/checker model --spec striping
 	$(BIN)/checker model --spec access
 	$(BIN)/checker model --spec volume
 	$(BIN)/checker model --spec keyrotation
@@ -61,6 +62,7 @@ mutants: .venv/.ready  ## show that the checker catches every deliberate bug, an
 sim: .venv/.ready  ## simulate 2,000 clusters with a mix of faults each, and 200 whose members change (30 minutes)
 	$(BIN)/tracegen sim --seeds 1..2000 --jobs $(JOBS)
 	$(BIN)/tracegen sim --seeds 1000000..1000199 --jobs $(JOBS)
+	$(BIN)/tracegen sim --seeds 2000000..2000199 --jobs $(JOBS)
 
 honest: .venv/.ready  ## the same with 10,000, of which none may accuse the honest server
 	$(BIN)/tracegen sim --seeds 1..10000 --jobs $(JOBS) --tlc-every 200
