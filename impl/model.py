@@ -5,7 +5,7 @@ terms are those of `spec/tla/Register.tla`.
 """
 
 import unicodedata
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Iterable
 from typing import Final, Literal
 
 import msgspec
@@ -70,11 +70,43 @@ def with_attribute(attributes: Attributes, name: str, value: str) -> Attributes:
     return (*others, (name, value)) if value else others
 
 
-class PartRef(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """One content-addressed piece of a body: lower-case hex SHA-256 and length."""
+class Code(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """How a stripe is coded: `k` data shards, `local` parities of equal groups of them, and `m` global parities.
+
+    Reed-Solomon has no local parities, and replication has k = 1. `backend` computes the parities; it is "" for
+    replication. Spec: Codes.tla.
+    """
+
+    k: int
+    local: int
+    m: int
+    backend: str
+
+    @property
+    def width(self) -> int:
+        """The number of shards."""
+        return self.k + self.local + self.m
+
+    def __str__(self) -> str:
+        if self.k == 1:
+            return f"replication {self.width}"
+        return f"lrc {self.k}+{self.local}+{self.m}" if self.local else f"rs {self.k}+{self.m}"
+
+
+class PartRef(msgspec.Struct, frozen=True, array_like=True, gc=False, omit_defaults=True):
+    """One content-addressed piece of a body: lower-case hex SHA-256 and length.
+
+    Without a `code`, each replica of its slot has a copy. With one it is a *stripe*, and only its shards are stored.
+    """
 
     digest: str
     size_bytes: int
+    code: Code | None = None
+
+
+def replicated(parts: Iterable[PartRef]) -> list[PartRef]:
+    """Those of the parts that are not stripes."""
+    return [ref for ref in parts if ref.code is None]
 
 
 NULL_VERSION: Final = 0

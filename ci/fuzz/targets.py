@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from ci.fuzz import encryption_and_queries, rules, storage
+from ci.fuzz import encryption_and_queries, rules, shards, storage
 from impl.access import policy
 from impl.access.auth import Payload, PayloadKind
 from impl.access.iam.account import Account
@@ -332,6 +332,7 @@ TARGETS: Final = (
     Target("encryption", encryption_and_queries.encryption, encryption_and_queries.OF_ENCRYPTION),
     Target("website", encryption_and_queries.website, encryption_and_queries.OF_WEBSITES),
     Target("select", encryption_and_queries.query, encryption_and_queries.OF_QUERIES),
+    Target("shards", shards.decode, shards.SEEDS),
     Target("policy", _policy, _of_policies()),
     Target("iam", _iam_call, _of_iam_calls()),
     Target("storage", storage.run, storage.SEEDS),

@@ -46,7 +46,8 @@ class Change(msgspec.Struct, frozen=True):
     a mark, which writes a delete marker, creates a new version if `versioned`, and otherwise replaces the null version.
     A delete removes `version`; an amend replaces its `attributes`. A put that `is_imported` has neither body nor parts:
     its body has been in the archive since before this cluster existed. One that `is_rewrite` stores the null version
-    again as it is, and so removes nothing.
+    again as it is, and so removes nothing. A read with `parts` puts them in the place of those with the same bytes: it
+    changes how a body is coded, and nothing that a client can see.
     """
 
     operation: Operation
@@ -105,7 +106,7 @@ def apply(change: Change, found: Head | None) -> Result:
     """Apply `change` to the head it found (None: never written)."""
     change = resolved(change, found)
     if change.operation == "read":
-        return Result(found, "unchanged", None)
+        return Result(_recoded(found, change.parts), "unchanged", None)
     earlier = recorded(found, change.write_id)
     if earlier is not None:
         return Result(found, "replayed", earlier)
@@ -212,6 +213,18 @@ def holds(change: Change, found: Head | None) -> bool:
             return live and etag == condition.etag
         case "etag_is_not":
             return not live or etag != condition.etag
+
+
+def _recoded(found: Head | None, parts: tuple[PartRef, ...]) -> Head | None:
+    if found is None or not parts:
+        return found
+    by_digest = {ref.digest: ref for ref in parts}
+
+    def recoded(refs: tuple[PartRef, ...]) -> tuple[PartRef, ...]:
+        return tuple(by_digest.get(ref.digest, ref) for ref in refs)
+
+    older = tuple(msgspec.structs.replace(version, parts=recoded(version.parts)) for version in found.older)
+    return msgspec.structs.replace(found, parts=recoded(found.parts), older=older)
 
 
 def _lock_at_stake(change: Change, found: Head | None) -> Lock:

@@ -10,6 +10,7 @@ while there are racks left; the first node of a set is the slot's preferred coor
 """
 
 import math
+from collections import Counter
 from collections.abc import Mapping, Sequence
 
 import msgspec
@@ -33,6 +34,23 @@ def place(sites: Sequence[Site], factor: int, total_slots: int) -> Table:
     return tuple(_replicas(slot, sites, factor) for slot in range(total_slots))
 
 
+def homes(slot: int, sites: Sequence[Site], width: int) -> tuple[str, ...]:
+    """The node for each of the `width` shards of a slot's stripes.
+
+    No node gets a second shard while another has none, and the racks get as equal numbers as that allows.
+    """
+    ranked = _ranked(slot, sites)
+    on_node: Counter[str] = Counter()
+    in_rack: Counter[str] = Counter()
+    chosen = []
+    for _ in range(width):
+        site = min(ranked, key=lambda site: (on_node[site.node_id], in_rack[site.rack]))
+        on_node[site.node_id] += 1
+        in_rack[site.rack] += 1
+        chosen.append(site.node_id)
+    return tuple(chosen)
+
+
 def deal(node_id: str, weights: Mapping[int, float], total_slots: int) -> tuple[int, ...]:
     """slot -> the number of the node's disk that keeps it; `weights` maps disk numbers to weights.
 
@@ -44,7 +62,7 @@ def deal(node_id: str, weights: Mapping[int, float], total_slots: int) -> tuple[
 
 
 def _replicas(slot: int, sites: Sequence[Site], factor: int) -> tuple[str, ...]:
-    ranked = sorted(sites, key=lambda site: (-_score(slot, site), site.node_id))
+    ranked = _ranked(slot, sites)
     chosen: list[Site] = []
     for site in ranked:
         if len(chosen) < factor and site.rack not in {other.rack for other in chosen}:
@@ -54,6 +72,10 @@ def _replicas(slot: int, sites: Sequence[Site], factor: int) -> tuple[str, ...]:
             chosen.append(site)
     assert len(chosen) == min(factor, len(sites)), "a slot has as many replicas as it can"
     return tuple(site.node_id for site in chosen)
+
+
+def _ranked(slot: int, sites: Sequence[Site]) -> list[Site]:
+    return sorted(sites, key=lambda site: (-_score(slot, site), site.node_id))
 
 
 def _score(slot: int, site: Site) -> float:

@@ -1,0 +1,32 @@
+"""What the target for erasure coding does with its input, and its seeds."""
+
+from contextlib import suppress
+from typing import Final
+
+from impl.bodies import shard
+from impl.bodies.backends import BACKENDS
+from impl.errors import BadBytes
+from impl.model import Code, PartRef
+from impl.protocol.striping import sources
+from impl.storage.parts import sha256
+
+_CODES: Final = (
+    *(Code(4, 0, 2, backend) for backend in BACKENDS),
+    Code(6, 2, 2, "isa_l_vandermonde"),
+    Code(1, 0, 2, ""),
+)
+_ONE: Final = shard.split(PartRef(sha256([b"a body"]), 6, _CODES[0]), [b"a body"])[5]
+SEEDS: Final = (b"\0\3\0a body", b"\4\7\1" + bytes(100), b"%s %s" % (_ONE.name.encode(), b"".join(_ONE.chunks())))
+
+
+def decode(data: bytes) -> None:
+    """The input as a name and a file; and as the number of a code, two bytes of lost shards, and a stripe."""
+    name, _, file = data.partition(b" ")
+    shard.seal_of(name.decode(errors="replace"), [file])
+    with suppress(BadBytes):
+        assert b"".join(shard.parse(name.decode(errors="replace"), file).chunks()) == file
+    if len(data) > 3:
+        code, lost, body = _CODES[data[0] % len(_CODES)], int.from_bytes(data[1:3], "little"), data[3:]
+        shards, every = shard.split(PartRef(sha256([body]), len(body), code), [body]), range(code.width)
+        if chosen := sources(code, every, [index for index in every if not lost >> index & 1]):
+            assert shard.rebuilt([shards[index] for index in chosen], every) == shards

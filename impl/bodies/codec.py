@@ -1,0 +1,91 @@
+"""Computes the shards of a stripe from its bytes, and missing shards from others. Blocks: call it from a thread.
+
+A locally repairable code is a pyramid code (Huang, Chen and Li, 2007). It starts from Reed-Solomon with one more
+parity, which must be the XOR of all data, and stores that one in pieces: the XOR of each group. So one lost shard is
+rebuilt from its group alone, and the pieces add up to the extra parity when more are lost.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+from functools import cache
+from itertools import combinations
+
+from impl.bodies.backends import BACKENDS, Backend, Bytes, Copies
+from impl.model import Code
+from impl.protocol.striping import groups, tolerance
+
+
+def shard_bytes(code: Code, size_bytes: int) -> int:
+    """The length of each shard of a stripe; the last data shards are padded with zeros."""
+    return -(-size_bytes // (2 * code.k)) * 2
+
+
+def covering(code: Code, size_bytes: int, span: range) -> range:
+    """The data shards that hold these bytes of a stripe."""
+    each_bytes = shard_bytes(code, size_bytes)
+    return range(span.start // each_bytes, -(-span.stop // each_bytes))
+
+
+def encode(code: Code, stripe: bytes) -> list[Bytes]:
+    """All shards of a stripe, by index."""
+    each_bytes = shard_bytes(code, len(stripe))
+    padded = memoryview(stripe.ljust(each_bytes * code.k, b"\0"))
+    return _with_parities(code, [padded[at : at + each_bytes] for at in range(0, len(padded), each_bytes)])
+
+
+def rebuild(code: Code, shards: Mapping[int, Bytes], wanted: Collection[int]) -> dict[int, Bytes]:
+    """The wanted shards, from others by index. Raises ValueError unless `striping.sources` finds them sufficient."""
+    known = dict(shards)
+    for members in groups(code):
+        if len(lost := [index for index in members if index not in known]) == 1:
+            known[lost[0]] = _xor(code, [known[index] for index in members if index in known])
+    if not known.keys() >= set(wanted):
+        data = _data(code, known)
+        known = dict(enumerate(data if max(wanted) < code.k else _with_parities(code, data)))
+    return {index: known[index] for index in wanted}
+
+
+@cache
+def undecodable(code: Code) -> tuple[int, ...] | None:
+    """A set of lost shards that the code should bear, and its backend does not; None if there is none.
+
+    This is a proof: all such sets are tried, on data that is a basis, and the code is linear. It takes a few
+    milliseconds for 8+4, and some seconds for 10+10. Raises ModuleNotFoundError without the backend's library.
+    """
+    basis = b"".join(bytes(2 * index) + b"\1" + bytes(2 * (code.k - index) - 1) for index in range(code.k))
+    shards, data = encode(code, basis), range(code.k)
+    for lost in combinations(range(code.width), tolerance(code)):
+        try:
+            found = rebuild(code, {index: shard for index, shard in enumerate(shards) if index not in lost}, data)
+        except ValueError:
+            return lost
+        if b"".join(found.values()) != basis:
+            return lost
+    return None
+
+
+def _with_parities(code: Code, data: Sequence[Bytes]) -> list[Bytes]:
+    parities = _backend(code.backend, code.k, tolerance(code)).encode(data)
+    local = [_xor(code, [data[index] for index in members[:-1]]) for members in groups(code)]
+    return [*data, *local, *(parities[1:] if code.local else parities)]
+
+
+def _data(code: Code, known: Mapping[int, Bytes]) -> Sequence[Bytes]:
+    """Decode the Reed-Solomon code underneath, in which the local parities are one shard."""
+    local, first_global = range(code.k, code.k + code.local), code.k + code.local
+    inner = {index: known[index] for index in range(code.k) if index in known}
+    shift = max(code.local - 1, 0)
+    inner |= {index - shift: known[index] for index in range(first_global, code.width) if index in known}
+    if len(inner) < code.k and local and all(index in known for index in local):
+        inner[code.k] = _xor(code, [known[index] for index in local])
+    if len(inner) < code.k:
+        raise ValueError(f"the shards {sorted(known)} of {code} are too few")
+    return _backend(code.backend, code.k, tolerance(code)).decode(dict(list(inner.items())[: code.k]))
+
+
+def _xor(code: Code, shards: Sequence[Bytes]) -> Bytes:
+    return _backend(code.backend, len(shards), 1).encode(shards)[0]
+
+
+@cache
+def _backend(name: str, k: int, m: int) -> Backend:
+    return Copies(k, m) if k == 1 else BACKENDS[name](k, m)

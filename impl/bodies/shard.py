@@ -1,0 +1,116 @@
+"""A shard as a file, and on the wire. It describes itself, so a stripe can be put together without any database.
+
+    name      <SHA-256 of the stripe>.<its size in bytes>.<k>-<local>-<m>-<backend>.<index>
+    content   MAGIC, the length of the name (one byte), the name, the SHA-256 of each of the stripe's shards,
+              the SHA-256 of all that (the *seal*), and then the shard's bytes
+
+As each shard has the digests of all others, one that is rebuilt is compared with what the writer computed.
+"""
+
+import hashlib
+import re
+from collections.abc import Collection, Iterable, Sequence
+from typing import Final, NamedTuple
+
+from impl.bodies import codec
+from impl.bodies.backends import Bytes
+from impl.errors import BadBytes
+from impl.model import Code, PartRef
+
+MAGIC: Final = b"amberio-shard/1\n"
+HEADER_BYTES_MAX: Final = 1024
+_DIGEST_BYTES: Final = 32
+NAME: Final = re.compile(r"([0-9a-f]{64})\.(\d{1,9})\.(\d\d?)-(\d\d?)-(\d\d?)-(\w{0,32})\.(\d\d?)", re.ASCII)
+
+
+class Shard(NamedTuple):
+    """A shard whose `content` matches its entry among `digests`."""
+
+    stripe: PartRef
+    number: int
+    digests: bytes
+    content: Bytes
+
+    @property
+    def name(self) -> str:
+        return name_of(self.stripe, self.number)
+
+    def chunks(self) -> tuple[bytes, Bytes]:
+        """Its file: the header, and the content."""
+        described = _start(self.name) + self.digests
+        return described + hashlib.sha256(described).digest(), self.content
+
+
+def code_of(stripe: PartRef) -> Code:
+    assert stripe.code is not None, "it is a stripe"
+    return stripe.code
+
+
+def stripe_name(stripe: PartRef) -> str:
+    """What the names of a stripe's shards have in common."""
+    code = code_of(stripe)
+    return f"{stripe.digest}.{stripe.size_bytes}.{code.k}-{code.local}-{code.m}-{code.backend}"
+
+
+def name_of(stripe: PartRef, index: int) -> str:
+    """The name of a shard's file."""
+    return f"{stripe_name(stripe)}.{index}"
+
+
+def named(name: str) -> tuple[PartRef, int] | None:
+    """The stripe and the index in a shard's name; None for any other name."""
+    if (found := NAME.fullmatch(name)) is None:
+        return None
+    digest, size_bytes, k, local, m, backend, index = found.groups()
+    code = Code(int(k), int(local), int(m), backend)
+    is_code = code.k > 0 and (not code.local or not code.k % code.local)
+    return (PartRef(digest, int(size_bytes), code), int(index)) if is_code and int(index) < code.width else None
+
+
+def split(stripe: PartRef, chunks: Sequence[bytes]) -> list[Shard]:
+    """All shards of a stripe with these bytes."""
+    contents = codec.encode(code_of(stripe), b"".join(chunks))
+    digests = b"".join(hashlib.sha256(content).digest() for content in contents)
+    return [Shard(stripe, index, digests, content) for index, content in enumerate(contents)]
+
+
+def seal_of(name: str, chunks: Iterable[bytes]) -> str:
+    """The seal in a file with this name, in hex. If the file can be parsed, that is a digest of all of it."""
+    found = named(name)
+    last = len(_start(name)) + _DIGEST_BYTES * (code_of(found[0]).width + 1) if found else 0
+    header = b""
+    for chunk in chunks:
+        header += chunk[: last - len(header)]
+    return header[-_DIGEST_BYTES:].hex()
+
+
+def parse(name: str, file: bytes, *, is_verified: bool = False) -> Shard:
+    """The shard in a file with this name. Raises BadBytes if a single bit is wrong, unless it `is_verified` already."""
+    if (found := named(name)) is None:
+        raise BadBytes(f"{name[:200]!r} is not the name of a shard")
+    stripe, index = found
+    first = len(_start(name))
+    last = first + _DIGEST_BYTES * code_of(stripe).width
+    shard = Shard(stripe, index, file[first:last], memoryview(file)[last + _DIGEST_BYTES :])
+    if not is_verified and not (file.startswith(shard.chunks()[0]) and _matches(shard)):
+        raise BadBytes(f"the shard {name} does not match its digest")
+    return shard
+
+
+def rebuilt(sources: Collection[Shard], wanted: Collection[int]) -> list[Shard]:
+    """The wanted shards of a stripe, from others that suffice. Raises BadBytes if they are not the writer's."""
+    stripe, _, digests, _ = next(iter(sources))
+    known = {shard.number: shard.content for shard in sources}
+    shards = [Shard(stripe, at, digests, each) for at, each in codec.rebuild(code_of(stripe), known, wanted).items()]
+    if not all(shard.number in known or _matches(shard) for shard in shards):
+        raise BadBytes(f"the shards {sorted(known)} of {stripe_name(stripe)} do not decode to what was written")
+    return shards
+
+
+def _start(name: str) -> bytes:
+    return MAGIC + bytes([len(name)]) + name.encode()
+
+
+def _matches(shard: Shard) -> bool:
+    first = _DIGEST_BYTES * shard.number
+    return hashlib.sha256(shard.content).digest() == shard.digests[first : first + _DIGEST_BYTES]
