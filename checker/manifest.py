@@ -195,7 +195,7 @@ class Manifest:
     that searches on from the ends of traces, if any (checker/explore.py). `state` has the shapes of the spec's
     variables, and `shapes` the named shapes that they refer to (checker/tla_value.py); like `enabled`, they serve
     explanations only. With `branching`, a trace may fit several behaviours of the spec. With `named_nodes`, TLC sees
-    the nodes' names instead of 1, 2, 3…
+    the nodes' names instead of 1, 2, 3… `also` has the manifests of other specs that judge the same traces.
     """
 
     path: Path
@@ -223,6 +223,7 @@ class Manifest:
     spec: Spec | None
     named_nodes: bool
     branching: bool
+    also: "tuple[Manifest, ...]" = ()
 
     @property
     def search_path(self) -> tuple[Path, ...]:
@@ -268,6 +269,7 @@ class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     spec: Spec | None = None
     split_by: str | None = None
     extends: str | None = None
+    also: tuple[str, ...] = ()
     modules: str = "."
     libraries: tuple[str, ...] = ()
     log: Log | None = None
@@ -362,7 +364,14 @@ def read(path: Path, libraries: Sequence[Path] = ()) -> Manifest:
         branching=file.branching or any(len(kind.steps) > 1 for kind in file.event.values()),
     )
     _raise_any(path, (*faults, *faults_of(manifest)))
-    return manifest
+    return _beside(manifest, [read(path.parent / other, libraries) for other in file.also])
+
+
+def _beside(main: Manifest, others: Sequence[Manifest]) -> Manifest:
+    """Manifests of the same traces: each ignores the events of the others."""
+    kinds = main.ignored.union(main.kinds, *(other.kinds for other in others))
+    also = (dataclasses.replace(each, ignored=kinds.difference(each.kinds), stop=main.stop) for each in others)
+    return dataclasses.replace(main, ignored=kinds.difference(main.kinds), also=tuple(also))
 
 
 def json_schema() -> dict[str, Any]:

@@ -159,6 +159,27 @@ def _verify(run_dir: Path, options: Options, verdict: Verdict, stages: Stages, t
         verdict.reasons.append(
             f"no event is a step of {manifest.name}: none has an `action` or `steps` in the manifest"
         )
+    kinds = {traces.kinds[number] for number in set(traces.kind)} if manifest.also else set()
+    for other in manifest.also:
+        if any(canary.event in kinds for canary in other.canaries):
+            with stages.stage(other.name):
+                _replay_also(run_dir, other, options, verdict, tool, jvms)
+
+
+def _replay_also(
+    run_dir: Path, manifest: Manifest, options: Options, verdict: Verdict, tool: tlc.Replayer, jvms: int
+) -> None:
+    """Replay the same traces against another spec, and add the result to the verdict."""
+    traces = read_traces(run_dir, manifest)
+    behaviours = behaviours_of(traces, manifest, options.order_seed)
+    with Replay(manifest, traces, tool, jvms=jvms, timeout_s=options.timeout_s) as replay:
+        replay.start(behaviours)
+        replayed = replay.finish()
+        _take(verdict, replay, replayed)
+        verdict.refused.extend(_refusals(replay, replayed, verdict.notes))
+    verdict.spec += f" and {manifest.name}"
+    verdict.events += sum(map(len, behaviours))
+    verdict.traces += sum(map(bool, behaviours))
 
 
 def _has_step(manifest: Manifest, traces: Traces) -> bool:
@@ -183,11 +204,11 @@ def _judge_history(run_dir: Path, manifest: Manifest, traces: Traces, run: RunFi
 
 
 def _take(verdict: Verdict, replay: Replay, replayed: Replayed) -> None:
-    verdict.distinct_states = replayed.distinct
-    verdict.expected_states = replayed.expected
-    verdict.canary = replayed.canary
-    verdict.collision = replayed.collision
-    verdict.coverage = replay.coverage.table()
+    verdict.canary = replayed.canary and (verdict.canary or not verdict.coverage)
+    verdict.distinct_states += replayed.distinct
+    verdict.expected_states += replayed.expected
+    verdict.collision = verdict.collision or replayed.collision
+    verdict.coverage |= replay.coverage.table()
     verdict.never_taken = never_taken(verdict.coverage)
     verdict.notes.extend(replayed.notes)
     verdict.reasons.extend(replayed.troubles)
