@@ -40,6 +40,7 @@ nav:
       - Use the console: console.md
       - Administer a cluster: admin.md
       - Add and remove nodes: membership.md
+      - Erasure coding: erasure-coding.md
       - Connect nodes: nodes.md
       - Restart and reload: restarts.md
       - Upgrade: upgrade.md

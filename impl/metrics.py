@@ -252,6 +252,20 @@ SLOTS_MOVING: Final = Gauge("amberio_slots_moving", "Slots that are moving to ot
 OBJECTS_SHORT: Final = Gauge(
     "amberio_objects_short_of_copies", "Objects with too few verified copies in this node's last count of durability."
 )
+SHARDS: Final = Counter(
+    "amberio_shards", "Shards on this node that were stored, read, scrubbed, rotten, collected or retired.", ("what",)
+)
+SHARDS_STORED_BYTES: Final = Counter("amberio_shards_stored_bytes", "Bytes of shards written to this node's disks.")
+STRIPES: Final = Counter(
+    "amberio_stripes",
+    "Stripes that this node has written, replicated for lack of nodes, read, decoded, hedged, repaired or converted.",
+    ("what",),
+)
+STRIPES_DAMAGED: Final = Gauge(
+    "amberio_stripes_damaged", "Stripes that are not whole at their homes, of the slots that this node repairs."
+)
+REPAIR_READ_BYTES: Final = Counter("amberio_repair_read_bytes", "Bytes of shards fetched to rebuild or move others.")
+REPAIR_WRITTEN_BYTES: Final = Counter("amberio_repair_written_bytes", "Bytes of shards that were rebuilt or moved.")
 SCRUB_PASSES: Final = Counter("amberio_scrub_passes", "Finished scrubs of all parts of this node.")
 SCRUB_PLACE: Final = Gauge("amberio_scrub_place", "Slots that the present scrub of parts has finished.")
 SCRUB_PARTS: Final = Counter("amberio_scrub_parts", "Parts scrubbed: read and compared with their digest.")

@@ -37,7 +37,7 @@ def test_the_nodes_of_the_composition_can_start_with_the_file_that_they_are_give
 
 
 @pytest.mark.clients
-@pytest.mark.parametrize("file", ["compose.yaml", "ci/compose/one-node.yaml"])
+@pytest.mark.parametrize("file", ["compose.yaml", "ci/compose/one-node.yaml", "ci/compose/six-nodes.yaml"])
 def test_compose_accepts_a_topology_and_the_files_that_it_mounts_are_right(file: str) -> None:
     subprocess.run([from_conda_forge("docker-compose"), "--file", ROOT / file, "config", "-q"], timeout=60, check=True)
     for name, service in written(ROOT / file)["services"].items():

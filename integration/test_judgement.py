@@ -372,7 +372,8 @@ def test_every_line_that_nodes_write_is_valid_by_the_schema_of_traces(honest: Pa
         if seen[event["event"]] <= OF_A_KIND_MAX:
             wrong += schema.faults(event)
     assert wrong[:10] == []
-    assert seen.keys() == {*MANIFEST.kinds, *MANIFEST.ignored} - OF_THE_ARCHIVE - OF_A_LOST_DISK - {
+    of_stripes = {kind for other in MANIFEST.also for kind in other.kinds}  # see tracegen/tests/test_stripes.py
+    assert seen.keys() == {*MANIFEST.kinds, *MANIFEST.ignored} - of_stripes - OF_THE_ARCHIVE - OF_A_LOST_DISK - {
         "Guard",
         "Recall",
         "Enter",

@@ -13,6 +13,7 @@ from typing import Final
 
 from tracegen import operations
 from tracegen.archive.shape import NO_ARCHIVE, ArchiveShape, read_archive
+from tracegen.codes import read_code
 from tracegen.errors import ScenarioError
 from tracegen.operations import Listed
 from tracegen.reading import TableReader
@@ -87,6 +88,8 @@ class ClusterShape:
       The other DRILLS test roles, tables and bucket rules beside a load of S3 clients (`systems/amberio/drills`).
     - `changes`: how the membership changes (`systems/amberio/drills/operators.py`); the last `spares` of the nodes
       are no members at first.
+    - `code`: how bodies above 64 KiB are stored, such as "rs 4+2" (`codes.py`). A node that restarts takes
+      `later_code`, so that bodies are converted; that only in the simulator.
     - `apis`: with "mixed", the nodes also serve gRPC, and S3 clients use all three APIs. Not in the simulator.
       With "iam", keys are granted and revoked beside the load (`workload/revocations.py`). Not in containers.
     """
@@ -106,6 +109,8 @@ class ClusterShape:
     spares: int = 0
     changes: str = "none"
     engine: str = "sqlite"
+    code: str = "none"
+    later_code: str = "same"
 
     def rack_of(self, node: str) -> str:
         """A rack has the name of its first node."""
@@ -383,6 +388,8 @@ def _cluster(reader: TableReader) -> ClusterShape:
         changes=reader.text("changes", "none"),
         engine=reader.choice("engine", "sqlite", ("sqlite", "memory", "files")),
         apis=reader.choice("apis", "one", ("one", "mixed", "iam")),
+        code=read_code(reader, "code", "none"),
+        later_code=read_code(reader, "later_code", "same"),
     )
     reader.finish()
     return shape

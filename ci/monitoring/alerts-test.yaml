@@ -25,6 +25,13 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'amberio_stripes_damaged', values: 0x59 5x60}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioStripesDamaged"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
       - {series: 'amberio_check_failing{check="serving"}', values: 0x59 1x60}
     promql_expr_test:
       - *quiet

@@ -27,6 +27,14 @@ groups:
           summary: "{{ $labels.instance }} has found objects with too few verified copies."
           description: Start or replace the nodes that are down, and run `amberio heal`, which counts again.
 
+      - alert: AmberioStripesDamaged
+        expr: amberio_stripes_damaged > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found stripes that lack shards, and has not repaired them."
+          description: Start or replace the nodes and disks that are down or full; `amberio durability` shows what is at risk.
+
       - alert: AmberioNodeNotServing
         expr: amberio_check_failing{check="serving"} == 1
         for: 30m

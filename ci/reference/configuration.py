@@ -9,6 +9,15 @@ import msgspec
 from impl.config.file import read_settings
 from impl.config.section import Faults, Section
 
+_CODE: Final = {
+    "rs.k": "[erasure coding](erasure-coding.md) of bodies above 64 KiB: data shards of a Reed-Solomon code",
+    "rs.m": "its parity shards: so many may be lost",
+    "lrc.k": "instead: data shards of a locally repairable code",
+    "lrc.local": "the groups that they form, each with a parity",
+    "lrc.global": "its parities over all data; one more than this may be lost",
+    "replication": "instead: this many copies, whatever the cluster's factor",
+    "backend": "the library that computes parities",
+}
 MEANINGS: Final = {
     "initial_cluster": {
         "nodes[].node_id": "the node's name: 1 to 32 letters, digits, `-` or `_`",
@@ -203,6 +212,12 @@ MEANINGS: Final = {
     },
     "storage_backend": {"": "another name of `storage.engine`"},
     "storage_root": {"": "another name of `storage.path`"},
+    "bodies": {
+        **_CODE,
+        "rules[].prefix": "the paths that this rule is for, such as `photos/`; the longest prefix wins",
+        **{f"rules[].{key}": "as above; a rule without a code replicates" for key in _CODE},
+        "repair_bytes_per_s": "how fast each node reads for repair and conversion",
+    },
     "healing": {
         "enabled": "fetch from other replicas what this node has missed",
         "every_s": "seconds between two comparisons with the others",
@@ -238,6 +253,8 @@ DEFAULTS: Final = {
     "initial_cluster.replication.min_write_replicas": "a majority",
     "archive.mode": "`write_through` with an archive",
     "archive.s3.bucket": "",
+    **{f"bodies.{within}{key}": "" for within in ("", "rules[].") for key in ("replication", "backend")},
+    "bodies.backend": "`isa_l_cauchy`; for `lrc`, `isa_l_vandermonde`",
     "limits.lame_duck_s": "`7`; `0` for a cluster of one",
     "monitoring.anonymous": "`[healthz]`",
     "registry.etcd.endpoints": "`[http://127.0.0.1:2379]`",
@@ -252,6 +269,7 @@ _EXAMPLE: Final = {
         ]
     },
     "archive": {"archive_type": "s3", "rules": [{"prefix": "a"}]},
+    "bodies": {"rules": [{"prefix": "a"}]},
     "encryption": {"keys": [{}], "vault": {}},
     "s3": {"rules": {"targets": [{"name": "a"}]}},
     "tls": _TLS,

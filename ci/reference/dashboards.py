@@ -121,6 +121,9 @@ _DISKS: Final = (
     Panel("Parts", "Bps", _rates(written=m.PARTS_STORED_BYTES, freed=m.PARTS_COLLECTED_BYTES, scrubbed=m.SCRUB_BYTES)),
     Panel("Corruption", "ops", _rates(parts=m.PARTS_ROTTEN, rows=m.ROTTEN_ROWS, parts_repaired=m.SCRUB_REPAIRED)),
     Panel("Tombstones", "short", _by(PER_NODE, value, m.TOMBSTONES_WATCHED)),
+    Panel("Stripes", "ops", _by("what", rate, m.STRIPES)),
+    Panel("Stripes that are not whole", "short", _by(PER_NODE, value, m.STRIPES_DAMAGED)),
+    Panel("Repair of stripes", "Bps", _rates(read=m.REPAIR_READ_BYTES, written=m.REPAIR_WRITTEN_BYTES)),
 )
 _ARCHIVE: Final = (
     _stat("Nodes that reach it", "none", value(m.ARCHIVE_UP)),

@@ -23,7 +23,7 @@ def durability(
     path: Annotated[str | None, typer.Argument(help="One object, as bucket/key.")] = None,
     wait: Wait = 86_400.0,
 ) -> None:
-    """Read and verify every copy, and say how many losses the data survives. Ends with 1 if a copy is missing."""
+    """Read and verify every copy, and say how many losses the data survives. Ends with 1 if one is missing."""
     if path is not None:
         one = msgspec.convert(session.admin("GET", "/durability/object", path=path), ObjectDurability)
         session.show(
@@ -31,12 +31,13 @@ def durability(
             _line(one.copies),
             f"survives the loss of {one.survives.nodes} nodes or disks, or of {one.survives.racks} racks",
         )
-        raise typer.Exit(1 if one.copies.missing else 0)
+        raise typer.Exit(1 if one.copies.missing or one.copies.lacks_shards else 0)
     found = count_copies(session, wait)
     rows = sorted((of.nodes, of.racks, slots) for of, slots in Counter(found.slots.values()).items())
+    coded = f", or lack shards; {found.coded} are coded" if found.coded else ""
     session.show(
         found,
-        f"{found.objects} objects, of which {found.short} have fewer than {found.factor} verified copies\n",
+        f"{found.objects} objects, of which {found.short} have fewer than {found.factor} verified copies{coded}\n",
         table(("survives lost nodes or disks", "survives lost racks", "slots"), rows),
         *map(_line, found.examples),
     )
@@ -62,4 +63,6 @@ def count_copies(session: Session, wait_s: float) -> Durability:
 
 def _line(entry: Entry) -> str:
     missing = f"; not on {', '.join(entry.missing)}" if entry.missing else ""
-    return f"{entry.path}: verified on {', '.join(entry.verified) or 'no node'}{missing}"
+    of = entry.shards
+    shards = f"; {of.code}, {of.verified} of {of.width} shards in its weakest stripe, {of.spare} spare" if of else ""
+    return f"{entry.path}: verified on {', '.join(entry.verified) or 'no node'}{missing}{shards}"

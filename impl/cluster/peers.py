@@ -127,6 +127,22 @@ class Peers:
         header = wire.PartHeader(slot, digest, 0)
         return (await self._bulk[node].converse(Kind.GET_PART, wire.encode(header), timeout_s))[3]
 
+    async def put_shard(self, node: str, header: wire.PartHeader, chunks: Sequence[bytes], timeout_s: float) -> str:
+        """Like `put_part`; returns the node's trace event."""
+        answer = await self._bulk[node].converse(Kind.PUT_PART, wire.encode(header), timeout_s, chunks)
+        return wire.decode_stored(answer[2]).event
+
+    async def get_shard(self, node: str, slot: int, name: str, timeout_s: float) -> tuple[str, list[bytes]]:
+        """Like `get_part`; returns the seal that the node vouches for, and the file."""
+        answer = await self._bulk[node].converse(
+            Kind.GET_PART, wire.encode(wire.PartHeader(slot, "", 0, name)), timeout_s
+        )
+        return wire.decode_part(answer[2]).digest, answer[3]
+
+    async def call_about_shards(self, node: str, payload: bytes, timeout_s: float, *, is_brief: bool) -> bytes:
+        """Send a call, and return its answer; a brief one does not wait behind parts. Raises PeerError."""
+        return (await (self._control if is_brief else self._bulk)[node].converse(Kind.SHARDS, payload, timeout_s))[2]
+
     def distrust(self, node: str, reason: str) -> None:
         """Hang up after a part did not match its digest: nodes verify what they send, so it was altered on the way."""
         self._bulk[node].distrust(reason)

@@ -44,6 +44,12 @@ class Parts(Protocol):
     async def get(self, slot: int, digest: str) -> bytes: ...
 
 
+class Shards(Protocol):
+    async def put(self, header: wire.PartHeader, chunks: Sequence[bytes]) -> str: ...
+    async def get(self, slot: int, name: str) -> tuple[str, bytes]: ...
+    async def serve(self, payload: bytes) -> bytes: ...
+
+
 class Dialling(Protocol):
     """The links that this node opens to the same nodes (peers.py)."""
 
@@ -62,6 +68,7 @@ class PeerServer:
         self.on_behind: Callable[[str, str, Ballot], None] = lambda path, source, accepted: None
         self.on_recall: Callable[[str], None] = lambda path: None
         self.on_call: Callable[[bytes], Awaitable[bytes]]
+        self.shards: Shards
         self._lives = endpoint.lives
         self._liveness = endpoint.liveness
         self._peers = peers
@@ -138,7 +145,9 @@ class PeerServer:
                 raise wire.BadFrame(f"a MEET of {meet.node} in life {meet.life}, which only that node may send")
             self._begin(link, request_id, self._meet(link, request_id, meet))
         elif kind is Kind.CALL:
-            self._begin(link, request_id, self._call(link, request_id, payload))
+            self._begin(link, request_id, self._call(link, request_id, self.on_call, payload))
+        elif kind is Kind.SHARDS:
+            self._begin(link, request_id, self._call(link, request_id, self.shards.serve, payload))
         elif kind is Kind.ASK_LIFE:
             self._door.answer_uninitialised(link, received)
         else:
@@ -155,8 +164,10 @@ class PeerServer:
     def _answer(self, link: Link, request_id: int, reply: Reply) -> None:
         link.send(Kind.ANSWER, request_id, wire.encode(reply))
 
-    async def _call(self, link: Link, request_id: int, payload: bytes) -> None:
-        link.send(Kind.CALLED, request_id, await self.on_call(payload))
+    async def _call(
+        self, link: Link, request_id: int, serve: Callable[[bytes], Awaitable[bytes]], payload: bytes
+    ) -> None:
+        link.send(Kind.CALLED, request_id, await serve(payload))
 
     async def _probe(self, link: Link, request_id: int, node: str) -> None:
         link.send(Kind.PROBED, request_id, wire.encode(wire.Probed(node, await self._peers.probe(node))))
@@ -189,18 +200,24 @@ class PeerServer:
 
     async def _put(self, link: Link, request_id: int, header: wire.PartHeader, chunks: list[bytes]) -> None:
         try:
-            reused = await self._parts.put(header.slot, header.digest, chunks)
+            if header.shard:
+                stored = wire.Stored(False, await self.shards.put(header, chunks))
+            else:
+                stored = wire.Stored(await self._parts.put(header.slot, header.digest, chunks))
         except DigestMismatch as error:  # the header was authentic, and nodes hash what they send
             link.distrust(str(error))
             return
         finally:
             self._busy(link, -1)
-        link.send(Kind.STORED, request_id, wire.encode(wire.Stored(reused)))
+        link.send(Kind.STORED, request_id, wire.encode(stored))
 
     async def _get(self, link: Link, request_id: int, request: wire.PartHeader) -> None:
         try:
-            part = await self._parts.get(request.slot, request.digest)
-            header = wire.PartHeader(request.slot, request.digest, len(part))
+            if request.shard:
+                digest, part = await self.shards.get(request.slot, request.shard)
+            else:
+                digest, part = request.digest, await self._parts.get(request.slot, request.digest)
+            header = wire.PartHeader(request.slot, digest, len(part), request.shard)
             await link.send_part(Kind.PART_FOLLOWS, request_id, wire.encode(header), wire.pieces(part))
         finally:
             self._busy(link, -1)

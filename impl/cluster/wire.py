@@ -14,10 +14,12 @@ from typing import Final
 
 import msgspec
 
+from impl.bodies.shard import HEADER_BYTES_MAX
 from impl.cluster.seal import TAG_BYTES, Seal
 from impl.model import PART_BYTES, AcceptedPage, Ballot, Register, Rows
 from impl.protocol.liveness import Rumour
 from impl.protocol.messages import Accept, Archived, Failure, Prepare, Read, Refusal, Refused, State
+from impl.protocol.stripe_events import Task
 
 HEADER: Final = struct.Struct("!IIB")
 PAYLOAD_BYTES_MAX: Final = 64 * 1024 * 1024
@@ -65,7 +67,8 @@ class Kind(IntEnum):
     RECALL = 43  # the path of a read lease; NOTED answers it
     EPOCH = 44  # Membership (epochs.py); no answer
     CALL = 45  # see impl/node/moving/calls.py
-    CALLED = 46  # its answer
+    CALLED = 46  # its answer, and that of SHARDS
+    SHARDS = 50  # see impl/node/striping/calls.py
 
 
 class Scan(msgspec.Struct, frozen=True, array_like=True):
@@ -127,14 +130,21 @@ class Behind(msgspec.Struct, frozen=True, array_like=True):
     accepted: Ballot
 
 
-class PartHeader(msgspec.Struct, frozen=True, array_like=True):
+class PartHeader(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
+    """A part, or the `shard` with this name, whose seal is then the digest; `task` is the one that stores it."""
+
     slot: int
     digest: str
     size_bytes: int
+    shard: str = ""
+    task: Task | None = None
 
 
-class Stored(msgspec.Struct, frozen=True, array_like=True):
+class Stored(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
+    """`event` is the holder's trace event for a shard."""
+
     reused: bool
+    event: str = ""
 
 
 class Hello(msgspec.Struct, frozen=True, array_like=True):
@@ -354,8 +364,9 @@ class Frames:
             if kind not in (Kind.PUT_PART, Kind.PART_FOLLOWS):
                 yield kind, request_id, payload, []
                 continue
-            size_bytes = decode_part(payload).size_bytes
-            if not 0 <= size_bytes <= PART_BYTES:
+            header = decode_part(payload)
+            size_bytes = header.size_bytes
+            if not 0 <= size_bytes <= PART_BYTES + (HEADER_BYTES_MAX if header.shard else 0):
                 raise BadFrame(f"a part of {size_bytes} bytes")
             self._part, self._missing_bytes = (kind, request_id, payload), size_bytes
 

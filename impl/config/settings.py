@@ -10,6 +10,7 @@ from impl.access.settings import AccessSettings, MonitoringSettings, NativeSetti
 from impl.admin.settings import AuditSettings, ConsoleSettings
 from impl.api.http.limits import HttpLimits
 from impl.archive.settings import ArchiveSettings, ScanSettings
+from impl.bodies.settings import BodySettings
 from impl.cluster.registry.settings import RegistrySettings
 from impl.config.rules import RuleSettings
 from impl.config.tls import PeerTlsSettings, TlsSettings
@@ -217,6 +218,7 @@ class Settings(msgspec.Struct, frozen=True):
     tls: TlsSettings | None = None
     peer_tls: PeerTlsSettings | None = None
     healing: HealingSettings = HealingSettings()
+    bodies: BodySettings = BodySettings()
     volumes: VolumeSettings = VolumeSettings()
     archive: ArchiveSettings = ArchiveSettings()
     log: LogSettings = LogSettings()

@@ -164,7 +164,7 @@ class Node:
         """Make a body durable in the path's slot, for `write` to refer to; a small body is only returned."""
         self.check_room(path)
         slot, group = self._locate(path)
-        return await self._uploads.store(body, slot, group, inline_bytes_max)
+        return await self._uploads.store(body, slot, group, inline_bytes_max, path)
 
     def is_logged(self, path: str) -> bool:
         """Does an ordered log decide this path, in place of a register? See logged.py."""
@@ -305,7 +305,8 @@ class Node:
         """
         slot, group = self._locate(path)
         body = _Pieces(self.body(path, head, 0, head.stored_bytes), head.stored_bytes)
-        stored = await self._uploads.store(body, slot, group)  # whatever waits for the archive: a delete may need it
+        # whatever waits for the archive: a delete may need it
+        stored = await self._uploads.store(body, slot, group, path=path)
         change = Change(
             operation="put",
             write_id=self._random.token(),

@@ -14,6 +14,7 @@ import msgspec
 from msgspec import Meta
 
 from impl.model import Ballot
+from impl.protocol.stripe_events import StripeEvent
 
 SCHEMA: Final = 1
 """The version of the format."""
@@ -541,5 +542,6 @@ TraceEvent = (
     | Guard
     | Scan
     | List
+    | StripeEvent
 )
 """Every kind of event, for one path, several, or all; in the order of `spec/README.md`."""

@@ -7,7 +7,7 @@ part unless this node has accepted a head that refers to it (impl/node/replica/n
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from impl.model import Head, Version
+from impl.model import Head, PartRef, Version
 
 
 def named_by(head: Head) -> Iterator[Version]:
@@ -17,9 +17,9 @@ def named_by(head: Head) -> Iterator[Version]:
             yield version
 
 
-def named_by_uploads(registers: Iterable[Head]) -> set[str]:
-    """The digests that unfinished uploads refer to; their registers do not name a slot, so these hold for all slots."""
-    return {ref.digest for head in registers for version in head.versions for ref in version.parts}
+def named_by_uploads(registers: Iterable[Head]) -> set[PartRef]:
+    """The parts that unfinished uploads refer to; their registers do not name a slot, so these hold for all slots."""
+    return {ref for head in registers for version in head.versions for ref in version.parts}
 
 
 def grace_is_over(

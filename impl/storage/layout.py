@@ -9,6 +9,8 @@ registers.db.rotten               in a cluster of one node, a copy from before r
 files/            in place of registers.db, with the engine `files` (files.py); set aside in the same way
 incarnation       all that the engine `memory` keeps here (memory.py)
 slots/<slot>/parts/<digest>       the parts of bodies (parts.py)
+slots/<slot>/shards/<name>        the shards of stripes (shards.py)
+striping          says that this node has had stripes, so it looks after them even without a rule (impl/node/striping)
 rotten/<digest>   parts that no longer matched their digest, kept for diagnosis
 """
 

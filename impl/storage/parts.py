@@ -7,6 +7,7 @@ few dedicated threads, so that the event loop never waits for the disk.
 import asyncio
 import errno
 import hashlib
+import re
 import threading
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
@@ -32,6 +33,9 @@ log = structlog.get_logger(__name__)
 
 class PartStore(Collector):
     """The parts of one node."""
+
+    is_name = re.compile(r"[0-9a-f]{64}").fullmatch
+    """Is this the name of a part, and not of a file that an interrupted write has left?"""
 
     def __init__(
         self,
@@ -135,7 +139,7 @@ class PartStore(Collector):
         yield metrics.PARTS_COLLECTED_BYTES.of(self._collected_bytes)
 
     def _put(self, slot: int, digest: str, chunks: Sequence[bytes], verified: bool) -> bool:
-        if not verified and sha256(chunks) != digest:
+        if not verified and not self._fits(digest, chunks):
             raise DigestMismatch(f"the bytes do not have the SHA-256 {digest}; the part was not stored")
         file = self._layout.parts(slot) / digest
         size_bytes = sum(map(len, chunks))
@@ -153,11 +157,14 @@ class PartStore(Collector):
         self._stored_bytes += size_bytes
         return False
 
+    def _fits(self, digest: str, chunks: Sequence[bytes]) -> bool:
+        return sha256(chunks) == digest
+
     def _is_whole(self, file: Path, size_bytes: int, digest: str) -> bool:
         if self._disk.size_bytes(file) != size_bytes:
             return False
         try:
-            return sha256((self._disk.read(file),)) == digest
+            return self._fits(digest, (self._disk.read(file),))
         except OSError:  # an unreadable sector, or the scrubber has just moved it aside: the new file replaces it
             return False
 
@@ -266,12 +273,12 @@ class PartStore(Collector):
             raise NeverWritten(f"there is no part {digest} here") from None
         except OSError as error:
             raise _as_error(error, digest) from error
-        if sha256((part,)) == digest:
+        if self._fits(digest, (part,)):
             return part
         aside = self._layout.rotten(slot, digest)
         try:
             self._disk.move(file, aside)
-            if sha256((self._disk.read(aside),)) == digest:
+            if self._fits(digest, (self._disk.read(aside),)):
                 # it was stored again since we read it
                 self._disk.move(aside, file)
                 return self._disk.read(file)

@@ -53,6 +53,7 @@ def _lacking(backend: str, scenario: Scenario) -> list[str]:
         faults.append("the engine memory")  # the simulator's checks look for data on disks
     simulated = {
         "small limits": scenario.cluster.limits == "small",
+        "a later code": scenario.cluster.later_code != "same",
         "a drill": scenario.cluster.drill not in ("none", "catalog"),
         "a look at the nodes' parts": "note parts" in scenario.cluster.changes,
     }

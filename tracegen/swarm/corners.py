@@ -1,7 +1,8 @@
 """Chooses the scenario of a seed. Most seeds draw one; some take one of the group "corners", in rotation.
 
 A corner needs several settings and faults to coincide, which independent draws bring about too seldom. The seed still
-decides its limits, its timing and what clients do. Seeds from 1,000,000 on draw changes of membership as well.
+decides its limits, its timing and what clients do. Seeds from 1,000,000 on draw changes of membership as well,
+and those from 2,000,000 on erasure codes.
 """
 
 from dataclasses import replace
@@ -9,7 +10,7 @@ from functools import cache
 from typing import Final
 
 from tracegen.scenario import SCENARIOS, Scenario, load
-from tracegen.swarm import draw_changes
+from tracegen.swarm import draw_changes, draw_codes
 from tracegen.swarm.draw import draw
 from tracegen.swarm.patience import asks_for_patience, hanging
 
@@ -28,6 +29,8 @@ def scenario_of(seed: int) -> Scenario:
     """The scenario that the swarm simulates with this seed."""
     if seed in draw_changes.SEEDS:
         return draw_changes.with_changes(seed, draw(seed))
+    if seed in draw_codes.SEEDS:
+        return draw_codes.with_a_code(seed, draw(seed))
     if seed % EVERY == 0:
         return replace(corners()[seed // EVERY % len(corners())], seed=seed)
     return hanging(seed) if asks_for_patience(seed) else draw(seed)

@@ -70,6 +70,7 @@ class Running:
         self._tracer = common.tracer
         self._store = common.store
         self._parts = common.parts
+        self._shards = common.shards
         self._peers = common.peers
         self._server = server
         self._garbage_collector = garbage_collector
@@ -92,6 +93,7 @@ class Running:
             await self.tiering.close()
         await self._peers.close()
         await self._parts.close()
+        await self._shards.close()
         await self._store.close()
         self._tracer.close()
         self._locks.close()

@@ -11,7 +11,7 @@ from typing import Final
 import structlog
 from prometheus_client.registry import Collector
 
-from impl.background import BackgroundMetrics, BackgroundTask, every
+from impl.background import BackgroundMetrics, BackgroundTask, Rest, every
 from impl.cluster.handshake import NodeIdentity
 from impl.cluster.metrics import LinkMetrics
 from impl.cluster.registry.embedded import Cluster
@@ -43,6 +43,7 @@ from impl.node.replica.deletions import DeletionAgreement
 from impl.node.replica.records import Records
 from impl.node.request.read_repair import ReadRepair
 from impl.node.status import Status
+from impl.node.striping.wiring import Striping
 from impl.node.topology import topology_of
 from impl.node.upkeep.garbage_collector import GarbageCollector
 from impl.node.upkeep.healer import Healer, HealingMetrics
@@ -88,6 +89,7 @@ async def start_node(
     rejoiner = _rejoiner(common, serving)
     upkeep = _upkeep(common, serving, tiering, opened.room)
     server = PeerServer(common.endpoint, common.peers, serving.replica, common.parts)
+    striping = server.shards = Striping(common, serving, lambda: upkeep.gc.grace_s, upkeep.until_collection)
     server.on_recall = serving.leases.release
     server.on_meet = _on_meet(common, serving, upkeep)
     recoverer = Recoverer(common.store, serving.coordinator, common.clock)
@@ -110,7 +112,7 @@ async def start_node(
 
         node.log = await open_service(settings, node_id, opened.locks)
         logged.append(node.log)
-    moves = _moves(common, serving, upkeep, node)
+    moves = _moves(common, serving, upkeep, striping, node)
     server.on_call = moves.calls.serve
     common.peers.open()
     marking.start()
@@ -124,7 +126,8 @@ async def start_node(
     if settings.healing.enabled:
         for task in upkeep.tasks:
             task.start()
-    in_use = _in_use(common, serving, server, tiering)
+    striping.start()
+    in_use = _in_use(common, serving, server, striping, tiering)
     tasks = (recovering, rejoining, marking, seeing_room, *upkeep.tasks)
     of_archive = (*tiering.tasks, tiering.importer.task) if tiering is not None else ()
     collectors = _collectors(common, serving, upkeep, tiering)
@@ -136,10 +139,10 @@ async def start_node(
         upkeep.gc,
         tiering,
         moves=moves,
-        tasks=(moves, *tasks, upkeep.repair, serving.leases, serving.replica),
+        tasks=(moves, striping, *tasks, upkeep.repair, serving.leases, serving.replica),
         in_use=in_use,
-        collectors=(rejoiner, recoverer, quorums, opened.room, in_use, moves, *collectors),
-        background=BackgroundMetrics((*tasks, *of_archive, *moves.tasks)),
+        collectors=(rejoiner, recoverer, quorums, opened.room, in_use, moves, striping.totals, *collectors),
+        background=BackgroundMetrics((*tasks, *of_archive, *moves.tasks, *striping.tasks)),
         locks=opened.locks,
     )
     for service in logged:
@@ -147,9 +150,10 @@ async def start_node(
     return running
 
 
-def _in_use(common: Common, serving: Serving, server: PeerServer, tiering: Tiering | None) -> InUse:
+def _in_use(common: Common, serving: Serving, server: PeerServer, striping: Striping, tiering: Tiering | None) -> InUse:
     resources: dict[str, Callable[[], int]] = {
         **serving.uploads.in_use(),
+        **striping.in_use(),
         "held_parts": lambda: common.parts.uses.held,
         "parts_for_nodes": lambda: server.parts_in_progress,
     }
@@ -221,6 +225,7 @@ class _Upkeep:
     gc: GarbageCollector
     scrubber: Scrubber
     row_scrubber: RowScrubber
+    until_collection: Rest
     tasks: Sequence[BackgroundTask]
 
 
@@ -271,7 +276,7 @@ def _upkeep(common: Common, serving: Serving, tiering: Tiering | None, room: Roo
         BackgroundTask("scrubbing", scrubber.scrub, every(clock, healing.parts_every_s), rests_first=False),
         BackgroundTask("scrubbing rows", row_scrubber.scrub, every(clock, healing.parts_every_s), rests_first=False),
     )
-    return _Upkeep(healer, repair, collector, agreement, gc, scrubber, row_scrubber, tasks)
+    return _Upkeep(healer, repair, collector, agreement, gc, scrubber, row_scrubber, rest, tasks)
 
 
 def _forget_replies(serving: Serving, upkeep: _Upkeep) -> None:
@@ -279,7 +284,7 @@ def _forget_replies(serving: Serving, upkeep: _Upkeep) -> None:
         counting.forget_replies()
 
 
-def _moves(common: Common, serving: Serving, upkeep: _Upkeep, node: Node) -> Moves:
+def _moves(common: Common, serving: Serving, upkeep: _Upkeep, striping: Striping, node: Node) -> Moves:
     """The changes of membership; from here on, the node follows them."""
 
     async def before_reporting() -> None:
@@ -288,7 +293,7 @@ def _moves(common: Common, serving: Serving, upkeep: _Upkeep, node: Node) -> Mov
 
     serving.replica.before_reporting = before_reporting
     upkeep.collector.is_settled = lambda: common.record.is_kept and common.record.epochs.current.is_settled
-    moves = Moves(common, serving, node, before_reporting)
+    moves = Moves(common, serving, node, striping, before_reporting)
     moves.epochs.follow(lambda _: _forget_replies(serving, upkeep))
     moves.epochs.follow(moves.follow)
     return moves

@@ -31,6 +31,7 @@ from impl.protocol.rejoining import may_count
 from impl.storage.face import Store
 from impl.storage.layout import Dealt
 from impl.storage.parts import PartStore
+from impl.storage.shards import ShardStore
 from impl.trace import Tracer
 
 
@@ -44,6 +45,7 @@ class Common:
     doors: Doors
     store: Store
     parts: PartStore
+    shards: ShardStore
     tracer: Tracer
     endpoint: Endpoint
     marks: Marks
@@ -74,18 +76,19 @@ def gather(settings: Settings, topology: Topology, opened: Opened, doors: Doors)
         before_bytes=opened.tracer.flush,
     )
     endpoint.carry(opened.record.epochs)
-    parts = PartStore(
-        Dealt(opened.directories),
-        opened.bodies,
-        lambda slot: opened.room.has_room_for_parts(opened.directories[slot]),
-    )
+    places = Dealt(opened.directories)
+
+    def has_room(slot: int) -> bool:
+        return opened.room.has_room_for_parts(opened.directories[slot])
+
     return Common(
         settings=settings,
         topology=topology,
         timing=Timing(request_s=settings.limits.request_s),
         doors=doors,
         store=opened.store,
-        parts=parts,
+        parts=PartStore(places, opened.bodies, has_room),
+        shards=ShardStore(places, opened.bodies, has_room),
         tracer=opened.tracer,
         endpoint=endpoint,
         marks=marks,

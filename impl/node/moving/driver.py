@@ -3,12 +3,13 @@
 The first live node drives. If several believe that they are the first, the register lets one of them take each step.
 """
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from msgspec.structs import replace
 
 from impl.errors import AmberioError, NotReady
+from impl.model import replicated
 from impl.node.life.wiring import Common, Serving
 from impl.node.moving.calls import Calls, GetProgress, Progress
 from impl.node.moving.ledger import Entry, Ledger
@@ -35,6 +36,8 @@ class Driver:
         self._calls = calls
         self._ledger = ledger
         self._progress = progress
+        self.check_shards: Callable[[], Awaitable[None]]
+        """Raises NotReady unless all shards of stripes are at their homes."""
         self._next: Membership | None = None
         self._verified = (0, "")
         self._down_since_s: dict[str, float] = {}
@@ -75,6 +78,8 @@ class Driver:
         # these never return to an epoch in which tombstones are collected, and that takes all replicas
         if not all(group.is_quorum(ready) for group in self._next.slots_of if group.sides):
             raise NotReady(f"waiting for {', '.join(node for node in now.serving if node not in ready)}")
+        if self._next.is_settled:
+            await self.check_shards()
         return self._next
 
     async def _finish(self, now: Membership) -> Membership:
@@ -109,7 +114,7 @@ class Driver:
         """Send an object to its replicas again: a write may have missed one, or a part has rotted."""
         head = (await self._serving.reader.chosen_again(entry.path)).head
         for version in head.versions if head is not None else ():
-            for ref in version.parts:
+            for ref in replicated(version.parts):
                 with suppress(AmberioError):  # the ledger tells
                     await self._serving.uploads.spread_again(entry.slot, now.groups[entry.slot], ref)
 

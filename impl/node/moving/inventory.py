@@ -16,7 +16,6 @@ from impl.node.load import Load
 from impl.node.moving import calls
 from impl.node.moving.calls import Copies, Copy, Progress
 from impl.node.replica.replica import Replica
-from impl.node.upkeep.scrubber import DIGEST
 from impl.protocol.messages import Read, Reply, State
 from impl.protocol.tiering import may_evict
 from impl.storage import engines
@@ -61,7 +60,7 @@ class Inventory:
                 return await self._report(read, rows)
             case calls.ListParts(slots):
                 await self._fence(slots)
-                return [part for part in await self._parts.names(sorted(slots)) if DIGEST.fullmatch(part[1])]
+                return [part for part in await self._parts.names(sorted(slots)) if self._parts.is_name(part[1])]
             case calls.CheckRows(after, only):
                 return await (self._at(only) if only else self._page(after))
             case calls.CheckPart(slot, digest):

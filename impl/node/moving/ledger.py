@@ -3,32 +3,28 @@
 A copy counts if its node is a replica and not dead, its row has the right checksums and is no older than the newest
 one found, and each part of each version has its digest. A body that is settled in the archive may lack its parts where
 eviction is on. A node keeps a slot on one disk, so losses of disks and of nodes are the same number.
+
+Of a coded body, every shard is read instead. Such an object survives what both its head and its weakest stripe do.
 """
 
-from collections.abc import AsyncIterator, Collection, Mapping
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from typing import Final
 
 import msgspec
 
+from impl.bodies.shard import code_of
 from impl.cluster.epochs import Epochs
 from impl.doors import Clock
 from impl.errors import AmberioError, NoQuorum
-from impl.model import ReplicaSet, slot_of
+from impl.model import PartRef, ReplicaSet, replicated, slot_of
 from impl.node.moving.calls import Calls, CheckPart, CheckRows, Copies, Copy, outcomes
 from impl.node.moving.throttle import Throttle
+from impl.node.striping.holders import Holders, copies_in
+from impl.protocol import striping
 
 IN_FLIGHT_S: Final = 0.2
 """How long a write may take to reach its last replica before that copy counts as missing."""
 EXAMPLES_MAX: Final = 20
-
-
-class Entry(msgspec.Struct, frozen=True):
-    """An object, and the replicas on which it is verified or missing. A slot that is moving has those of both sets."""
-
-    path: str
-    slot: int
-    verified: tuple[str, ...]
-    missing: tuple[str, ...]
 
 
 class Survives(msgspec.Struct, frozen=True):
@@ -38,16 +34,45 @@ class Survives(msgspec.Struct, frozen=True):
     racks: int
 
 
+class Shards(msgspec.Struct, frozen=True):
+    """The weakest stripe of an object: `verified` of its `width` shards are intact, `spare` more than its data has.
+
+    `survives` is the least of all its stripes.
+    """
+
+    code: str
+    width: int
+    verified: int
+    spare: int
+    survives: Survives
+
+
+class Entry(msgspec.Struct, frozen=True):
+    """An object, and the replicas on which it is verified or missing. A slot that is moving has those of both sets."""
+
+    path: str
+    slot: int
+    verified: tuple[str, ...]
+    missing: tuple[str, ...]
+    shards: Shards | None = None
+
+    @property
+    def lacks_shards(self) -> bool:
+        return self.shards is not None and self.shards.verified < self.shards.width
+
+
 class Durability(msgspec.Struct):
     """A pass over all objects, which is over if it has `ended_ms` or `trouble`.
 
-    `slots` has the weakest object of each slot that has any. `short` counts objects with fewer than `factor` copies.
+    `slots` has the weakest object of each slot that has any. `short` counts objects with fewer than `factor` copies,
+    or without all their shards; `coded` those that have stripes.
     """
 
     began_ms: int = 0
     ended_ms: int = 0
     factor: int = 0
     objects: int = 0
+    coded: int = 0
     short: int = 0
     slots: dict[int, Survives] = {}
     examples: list[Entry] = []
@@ -57,23 +82,25 @@ class Durability(msgspec.Struct):
 class Ledger:
     """Verifies copies on all nodes. `latest` is this node's last pass."""
 
-    def __init__(self, epochs: Epochs, calls: Calls, throttle: Throttle, clock: Clock) -> None:
+    def __init__(self, epochs: Epochs, calls: Calls, throttle: Throttle, holders: Holders, clock: Clock) -> None:
         self._epochs = epochs
         self._calls = calls
         self._throttle = throttle
+        self._holders = holders
         self._clock = clock
         self.latest = Durability()
 
     def survives(self, entry: Entry) -> Survives:
         """The losses that an object survives."""
         racks = {member.rack for member in self._epochs.current.members if member.node in entry.verified}
-        return Survives(len(entry.verified) - 1, len(racks) - 1)
+        of_head = Survives(len(entry.verified) - 1, len(racks) - 1)
+        return of_head if entry.shards is None else _weakest((of_head, entry.shards.survives))
 
     async def count(self) -> None:
         """Fill `latest` with a pass over all objects."""
         found = self.latest
         try:
-            async for entries, _ in self.pages(range(len(self._epochs.current.groups))):
+            async for entries, _ in self.pages(range(len(self._epochs.current.groups)), with_shards=True):
                 for entry in entries:
                     self._add(found, entry)
         except AmberioError as error:
@@ -84,16 +111,19 @@ class Ledger:
     async def of_path(self, path: str) -> Entry | None:
         """The entry of one object; None if there is no such object. Raises NoQuorum."""
         answers = await self._ask(CheckRows(only=(path,)), [self._locate(path)[0]])
-        return next(iter(await self._entries([path], answers)), None)
+        return next(iter(await self._entries([path], answers, with_shards=True)), None)
 
-    async def pages(self, slots: Collection[int], after: str | None = "") -> AsyncIterator[tuple[list[Entry], str]]:
+    async def pages(
+        self, slots: Collection[int], after: str | None = "", *, with_shards: bool = False
+    ) -> AsyncIterator[tuple[list[Entry], str]]:
         """The entries of these slots in pages, each with the path after which it began. Raises NoQuorum."""
         while after is not None:
             async with self._throttle.batch():
                 answers = await self._ask(CheckRows(after), slots)
             until = min((each.until for each in answers.values() if each.until is not None), default=None)
             listed = {path for each in answers.values() for path in each.copies if until is None or path <= until}
-            yield await self._entries(sorted(path for path in listed if self._locate(path)[0] in slots), answers), after
+            paths = sorted(path for path in listed if self._locate(path)[0] in slots)
+            yield await self._entries(paths, answers, with_shards=with_shards), after
             after = until
 
     def _locate(self, path: str) -> tuple[int, ReplicaSet]:
@@ -110,7 +140,7 @@ class Ledger:
             raise NoQuorum(f"without {silent}, it is unknown which objects there are")
         return answers
 
-    async def _entries(self, paths: list[str], answers: Mapping[str, Copies]) -> list[Entry]:
+    async def _entries(self, paths: list[str], answers: Mapping[str, Copies], *, with_shards: bool) -> list[Entry]:
         found = {path: self._copies(path, answers) for path in paths}
         newest = {path: max(of.values(), key=lambda copy: copy.accepted) for path, of in found.items() if of}
         entries = {
@@ -121,7 +151,24 @@ class Ledger:
             again = await self._calls.ask_all(answers, CheckRows(only=late), Copies)
             for path in late:
                 entries[path] = await self._entry(path, newest[path], self._copies(path, again))
+        for path, entry in entries.items() if with_shards else ():
+            if stripes := [ref for ref in dict.fromkeys(newest[path].parts) if ref.code is not None]:
+                entries[path] = msgspec.structs.replace(entry, shards=await self._shards(entry.slot, stripes))
         return list(entries.values())
+
+    async def _shards(self, slot: int, stripes: Sequence[PartRef]) -> Shards:
+        racks = {member.node: member.rack for member in self._epochs.current.members}
+        found = []
+        for stripe in stripes:
+            code = code_of(stripe)
+            async with self._throttle.batch():
+                copies = copies_in(await self._holders.survey(slot, stripe, verifies=True))
+            await self._throttle.spend(stripe.size_bytes)
+            verified = len({index for _, index in copies})
+            losses = Survives(striping.survives(code, copies), striping.survives(code, copies, racks.__getitem__))
+            found.append(Shards(str(code), code.width, verified, verified - code.k, losses))
+        weakest = min(found, key=lambda each: each.verified - each.width)
+        return msgspec.structs.replace(weakest, survives=_weakest([each.survives for each in found]))
 
     def _copies(self, path: str, answers: Mapping[str, Copies]) -> dict[str, Copy]:
         replicas = self._locate(path)[1].nodes
@@ -135,21 +182,25 @@ class Ledger:
         if checks:
             async with self._throttle.batch():
                 is_whole, _ = await outcomes(checks)
-        await self._throttle.spend(newest.inline_bytes + sum(ref.size_bytes for ref in newest.parts))
+        await self._throttle.spend(newest.inline_bytes + sum(ref.size_bytes for ref in replicated(newest.parts)))
         verified = tuple(node for node, copy in current.items() if not copy.parts or is_whole.get(node))
         return Entry(path, slot, verified, tuple(node for node in group.nodes if node not in verified))
 
     async def _has_parts(self, node: str, slot: int, copy: Copy) -> bool:
-        for ref in copy.parts:
+        for ref in replicated(copy.parts):
             if not await self._calls.ask(node, CheckPart(slot, ref.digest), bool):
                 return False
         return True
 
     def _add(self, found: Durability, entry: Entry) -> None:
         survives = self.survives(entry)
-        before = found.slots.get(entry.slot, survives)
-        found.slots[entry.slot] = Survives(min(before.nodes, survives.nodes), min(before.racks, survives.racks))
+        found.slots[entry.slot] = _weakest((found.slots.get(entry.slot, survives), survives))
         found.objects += 1
-        if len(entry.verified) < found.factor:
+        found.coded += entry.shards is not None
+        if len(entry.verified) < found.factor or entry.lacks_shards:
             found.short += 1
-            found.examples = sorted([*found.examples, entry], key=lambda each: len(each.verified))[:EXAMPLES_MAX]
+            found.examples = sorted([*found.examples, entry], key=lambda each: self.survives(each).nodes)[:EXAMPLES_MAX]
+
+
+def _weakest(losses: Collection[Survives]) -> Survives:
+    return Survives(min(each.nodes for each in losses), min(each.racks for each in losses))

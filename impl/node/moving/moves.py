@@ -28,6 +28,7 @@ from impl.node.moving.throttle import Throttle
 from impl.node.moving.transfer import Transfer
 from impl.node.moving.unfinished import Unfinished
 from impl.node.node import Node
+from impl.node.striping.wiring import Striping
 from impl.protocol import events
 from impl.protocol.membership import Membership
 
@@ -39,7 +40,9 @@ log = structlog.get_logger(__name__)
 class Moves(Collector):
     """One node's part in changes of membership. `quiet` waits for the epoch to be durable, and for floors to rest."""
 
-    def __init__(self, common: Common, serving: Serving, node: Node, quiet: Callable[[], Awaitable[None]]) -> None:
+    def __init__(
+        self, common: Common, serving: Serving, node: Node, striping: Striping, quiet: Callable[[], Awaitable[None]]
+    ) -> None:
         self._common = common
         self.epochs = common.record.epochs
         self.register = MembershipRegister(node, self.epochs)
@@ -47,7 +50,7 @@ class Moves(Collector):
         self.changes = Changes(node, self.register, self.calls)
         self.progress = progress = Progress()
         self._throttle = throttle = Throttle(self.epochs, common.clock, self._highest_load)
-        self.ledger = Ledger(self.epochs, self.calls, throttle, common.clock)
+        self.ledger = Ledger(self.epochs, self.calls, throttle, striping.holders, common.clock)
         self.calls.answer = Inventory(common, serving.replica, node.load, progress, quiet).answer
         copier = Copier(common, serving, self.calls)
         new_transfer = partial(Transfer, common, serving.coordinator, copier, self.calls, throttle, progress)
@@ -55,6 +58,7 @@ class Moves(Collector):
         serving.coordinator.drop_lost = mover.drop_lost
         serving.coordinator.check_unfinished = Unfinished(common, self.calls).check
         driver = Driver(common, serving, self.register, self.calls, self.ledger, progress)
+        driver.check_shards = striping.check_settled
         looks = {"recording the epoch": common.record.keep, "moving": mover.look, "driving moves": driver.look}
         rest = every(common.clock, EVERY_S)
         self.tasks = tuple(BackgroundTask(name, look, rest, rests_first=False) for name, look in looks.items())

@@ -17,6 +17,9 @@ consequences:
 - *A part was evicted*: it is only in the archive, which keeps one body for each path. Only a head that keeps this body
   as it is can do without the part. For any other, such as that of a new version, the part is brought back first.
 
+Of a part that is a stripe, the replica need not have any shard. It finds enough of them on their holders instead
+(impl/node/striping/names.py).
+
 The registers of an upload's parts (/p/...) refer to parts in the slot of the object, perhaps on other nodes. They are
 accepted without this check, and the garbage collector asks for them.
 
@@ -39,10 +42,12 @@ from impl.errors import (
     NotReady,
     RegisterLost,
 )
-from impl.model import NULL_VERSION, UPLOAD_PARTS_START, VIRGIN, Head, PartRef, Register
+from impl.model import NULL_VERSION, UPLOAD_PARTS_START, VIRGIN, Head, PartRef, Register, replicated
 from impl.node.request.uploads import Source, Uploads
+from impl.node.striping.names import Names
 from impl.node.topology import Locate
 from impl.protocol.read_leases import LEASED
+from impl.protocol.striping import stripes_of
 from impl.storage.face import Registers
 from impl.storage.parts import PartStore
 
@@ -78,6 +83,8 @@ class Naming:
         self._locate = locate
         self._clock = clock
         self.recalled: Callable[[str], AbstractAsyncContextManager[None]] = lambda path: nullcontext()
+        self.stripes: Names
+        self.on_accepted: Callable[[str, Head], None] = lambda path, head: None
         self.epoch: Callable[[], int] = lambda: 0
         self.source: Callable[[str, Head], Source | None] = lambda path, head: None
 
@@ -93,6 +100,8 @@ class Naming:
         parts: AbstractAsyncContextManager[None] = nullcontext()
         if head is not None and names_parts(path, head):
             parts = self._with_parts(path, head, looks, may_be_lost)
+            if stripes := stripes_of(head):
+                parts = self._with_stripes(path, head, stripes, parts, may_be_lost)
         waits = self._without_leases(path, parts) if path.startswith(LEASED) else parts
         return waits if isinstance(waits, nullcontext) else self._in_one_epoch(waits)
 
@@ -112,7 +121,7 @@ class Naming:
 
     @asynccontextmanager
     async def _with_parts(self, path: str, head: Head, looks: int, may_be_lost: bool) -> AsyncIterator[None]:
-        named = {ref.digest: ref for version in head.versions for ref in version.parts}
+        named = {ref.digest: ref for version in head.versions for ref in replicated(version.parts)}
         slot, _ = self._locate(path)
         self._parts.hold(slot, named)
         try:
@@ -126,8 +135,24 @@ class Naming:
                 missing = await self._missing(slot, doubted)
                 await self._have(path, slot, missing, self._source(path, head, own.head), may_be_lost=True)
             yield
+            self.on_accepted(path, head)
         finally:
             self._parts.release(slot, named)
+
+    @asynccontextmanager
+    async def _with_stripes(
+        self, path: str, head: Head, stripes: list[PartRef], parts: AbstractAsyncContextManager[None], may_be_lost: bool
+    ) -> AsyncIterator[None]:
+        with self.stripes.pinned(self._locate(path)[0], stripes) as asks:
+            own = (await self._own(path)).head
+            named = set(stripes_of(own))
+            new = [ask for ask in asks if ask.stripe not in named]
+            if new:
+                await self.stripes.admit(new, self._source(path, head, own), may_be_lost=may_be_lost)
+            async with parts:
+                for ask in () if may_be_lost else new:
+                    self.stripes.name(ask)
+                yield
 
     async def _own(self, path: str) -> Register:
         """This replica's register; an empty one if it is lost."""
@@ -182,11 +207,11 @@ def _relied_on(own: Register, head: Head) -> set[str]:
     """The parts that need not be here for `head` to be accepted, as the replica's own head names them already."""
     if own.head is None:
         return set()
-    older = {ref.digest for version in own.head.older for ref in version.parts}
+    older = {ref.digest for version in own.head.older for ref in replicated(version.parts)}
     may_be_evicted = own.archived > 0 and own.head.version == NULL_VERSION
     if may_be_evicted and not _keeps_body(own.head, head):
         return older
-    return older | {ref.digest for ref in own.head.parts}
+    return older | {ref.digest for ref in replicated(own.head.parts)}
 
 
 def _doubted(own: Register, head: Head) -> list[PartRef]:
@@ -197,7 +222,7 @@ def _doubted(own: Register, head: Head) -> list[PartRef]:
     if own.head is None or own.archived or own.head.version != NULL_VERSION or _keeps_body(own.head, head):
         return []
     named = {ref for version in head.versions for ref in version.parts}
-    return [ref for ref in own.head.parts if ref in named]
+    return [ref for ref in replicated(own.head.parts) if ref in named]
 
 
 def _keeps_body(own: Head, head: Head) -> bool:

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Final
 
-from impl.model import PART_BYTES, PartRef, Stored
+from impl.model import PART_BYTES, Code, PartRef, Stored
 from impl.node.limits import PARTS_IN_FLIGHT_MAX
 from impl.node.room import Loan, Room
 from impl.storage.parts import sha256
@@ -22,8 +22,8 @@ SMALL_BYTES: Final = 1024
 SMALL_MAX: Final = 256
 """This many small chunks in a row are joined: a body may come byte by byte, and each chunk has 40 bytes of overhead."""
 
-Put = Callable[[str, Sequence[bytes], int], Awaitable[None]]
-"""Makes a part durable: digest, chunks, size in bytes."""
+Put = Callable[[str, Sequence[bytes], int], Awaitable[Code | None]]
+"""Makes a part durable: digest, chunks, size in bytes. Returns its code, if it is stored as a stripe."""
 
 
 class _Block:
@@ -138,8 +138,7 @@ class Cutter:
 
     async def _store(self, block: _Block, chunks: Sequence[bytes], size_bytes: int) -> PartRef:
         digest = await block.part_digest(chunks)
-        await self._put(digest, chunks, size_bytes)
-        return PartRef(digest, size_bytes)
+        return PartRef(digest, size_bytes, await self._put(digest, chunks, size_bytes))
 
     def _is_stored(self, loan: Loan, task: asyncio.Task[PartRef]) -> None:
         if not task.cancelled():

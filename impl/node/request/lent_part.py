@@ -13,12 +13,15 @@ GOING_ON_S: Final = 60.0
 
 
 class LentPart:
-    """Returns pieces of a part. `fetch` reads and verifies its bytes `span`, again if they were dropped meanwhile."""
+    """Returns pieces of a part. `fetch` reads and verifies its bytes `span`, again if they were dropped meanwhile.
 
-    def __init__(self, room: Room, span: range, fetch: Callable[[], Awaitable[bytes]]) -> None:
+    `size_bytes` is the memory that this takes, if that is more than the span.
+    """
+
+    def __init__(self, room: Room, span: range, fetch: Callable[[], Awaitable[bytes]], size_bytes: int = 0) -> None:
         self._loan = room.loan(self._drop)
         self._first = span.start
-        self._size_bytes = len(span)
+        self._size_bytes = size_bytes or len(span)
         self._fetch = fetch
         self._part: bytes | None = None
         self._reading: asyncio.Task[bytes] | None = None

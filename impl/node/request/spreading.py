@@ -6,8 +6,9 @@ part when it has to accept a head that refers to it (`naming.py`), or when it he
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from typing import Any
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
 
 from impl.errors import AmberioError, DiskFull, NoQuorum, PeerError
 from impl.model import ReplicaSet
@@ -15,6 +16,8 @@ from impl.node.limits import BEHIND_BYTES_MAX
 
 Send = Callable[[str, int, str, Sequence[bytes]], Awaitable[None]]
 """Stores a part on a replica: node, slot, digest, chunks. Raises AmberioError."""
+Sending = tuple[str, int, Callable[[], Awaitable[None]]]
+"""A node, a number of bytes, and what sends them there."""
 
 
 class _Lane:
@@ -50,39 +53,68 @@ class _Lane:
         return not self.size_bytes or self.size_bytes + size_bytes <= BEHIND_BYTES_MAX
 
 
-class Spreading:
-    """Stores parts on replicas. `wait_s` is how long a part may wait for room."""
+class Lanes:
+    """Bounds the bytes in flight to each node. `wait_s` is how long a part may wait for room."""
 
-    def __init__(self, send: Send, wait_s: float) -> None:
-        self._send = send
+    def __init__(self, wait_s: float) -> None:
         self._wait_s = wait_s
         self._lanes: dict[str, _Lane] = {}
         self._sending: dict[asyncio.Task[AmberioError | None], None] = {}  # the event loop holds only weak references
 
     @property
     def in_flight_bytes(self) -> int:
-        """The size of the parts that are being sent to replicas."""
+        """The size of the parts that are being sent."""
         return sum(lane.size_bytes for lane in self._lanes.values())
+
+    @contextmanager
+    def sending(self, sends: Sequence[Sending]) -> Iterator[list[asyncio.Task[AmberioError | None]]]:
+        """Begin these; yields their tasks, which return any error. Those still waiting at the end are dropped."""
+        under_way: set[int] = set()
+        tasks = [asyncio.create_task(self._send(*each, partial(under_way.add, at))) for at, each in enumerate(sends)]
+        for task in tasks:
+            self._sending[task] = None
+            task.add_done_callback(self._sending.pop)
+        try:
+            yield tasks
+        finally:
+            for at, task in enumerate(tasks):
+                if at not in under_way:
+                    task.cancel()
+
+    async def _send(
+        self, node: str, size_bytes: int, send: Callable[[], Awaitable[None]], on_begun: Callable[[], None]
+    ) -> AmberioError | None:
+        """Returns the error, if any. Once a part is being sent it must not be cancelled: that would close the link."""
+        lane = self._lanes.setdefault(node, _Lane())
+        try:
+            async with asyncio.timeout(self._wait_s):
+                await lane.enter(size_bytes)
+        except TimeoutError:
+            return PeerError(f"{node} has not taken the parts before this one in {self._wait_s:g} s")
+        on_begun()
+        try:
+            await send()
+        except AmberioError as error:
+            return error
+        finally:
+            lane.leave(size_bytes)
+        return None
+
+
+class Spreading(Lanes):
+    """Stores parts on replicas."""
+
+    def __init__(self, send: Send, wait_s: float) -> None:
+        super().__init__(wait_s)
+        self._put_at = send
 
     async def put(self, slot: int, group: ReplicaSet, digest: str, chunks: Sequence[bytes], size_bytes: int) -> None:
         """Return once a write quorum has fsynced the part. Raises DiskFull, NoQuorum."""
-        under_way: set[str] = set()
-        sending = {
-            self._begin(self._put_at(node, slot, digest, chunks, size_bytes, under_way)): node for node in group.nodes
-        }
-        try:
+        sends = [(node, size_bytes, partial(self._put_at, node, slot, digest, chunks)) for node in group.nodes]
+        with self.sending(sends) as tasks:
+            sending = dict(zip(tasks, group.nodes, strict=True))
             for side in group.sides or (group,):
                 await self._quorum(side, [task for task, node in sending.items() if node in side.nodes])
-        finally:
-            for task, node in sending.items():
-                if node not in under_way:
-                    task.cancel()
-
-    def _begin(self, sending: Coroutine[Any, Any, AmberioError | None]) -> asyncio.Task[AmberioError | None]:
-        task = asyncio.create_task(sending)
-        self._sending[task] = None
-        task.add_done_callback(self._sending.pop)
-        return task
 
     async def _quorum(self, group: ReplicaSet, sending: Sequence[asyncio.Task[AmberioError | None]]) -> None:
         needed = group.write_quorum
@@ -100,22 +132,3 @@ class Spreading:
             f"a part was stored on {len(sending) - len(failures)} of the replicas {', '.join(group.nodes)}, "
             f"{group.write_quorum} are needed; nothing was written: {failures[0]}"
         )
-
-    async def _put_at(
-        self, node: str, slot: int, digest: str, chunks: Sequence[bytes], size_bytes: int, under_way: set[str]
-    ) -> AmberioError | None:
-        """Returns the error, if any. Once a part is being sent it must not be cancelled: that would close the link."""
-        lane = self._lanes.setdefault(node, _Lane())
-        try:
-            async with asyncio.timeout(self._wait_s):
-                await lane.enter(size_bytes)
-        except TimeoutError:
-            return PeerError(f"{node} has not taken the parts before this one in {self._wait_s:g} s")
-        under_way.add(node)
-        try:
-            await self._send(node, slot, digest, chunks)
-        except AmberioError as error:
-            return error
-        finally:
-            lane.leave(size_bytes)
-        return None

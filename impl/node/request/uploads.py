@@ -1,5 +1,7 @@
 """Stores bodies too large for a head: cut into parts, each durable on a write quorum before any head refers to it.
 
+Where the configuration says so, a part is stored as a stripe of shards instead (impl/node/striping).
+
 Memory is bounded, whatever the size and number of objects. An upload holds the part that is being filled and up to
 PARTS_IN_FLIGHT_MAX more, a download the part that is being sent and the next one. All together have a limit, which they
 share fairly (`room.py`).
@@ -25,7 +27,7 @@ from impl.errors import (
     ReplacedMeanwhile,
     TooLarge,
 )
-from impl.model import INLINE_BODY_BYTES_MAX, PART_BYTES, Head, PartRef, ReplicaSet, Stored
+from impl.model import INLINE_BODY_BYTES_MAX, PART_BYTES, Code, Head, PartRef, ReplicaSet, Stored
 from impl.node.limits import USUAL_MEMORY, Memory, Timing
 from impl.node.request.cutting import Cutter
 from impl.node.request.lent_part import GOING_ON_S, PIECE_BYTES, LentPart
@@ -50,6 +52,15 @@ class BodySource(Protocol):
         ...
 
 
+class Stripes(Protocol):
+    """See impl/node/striping/stripes.py."""
+
+    def code_of(self, path: str, slot: int) -> Code | None: ...
+    async def try_to_store(self, slot: int, stripe: PartRef, chunks: Sequence[bytes]) -> bool: ...
+    async def store(self, slot: int, stripe: PartRef, chunks: Sequence[bytes], *, whole: bool = False) -> None: ...
+    async def read(self, slot: int, stripe: PartRef, span: range, source: Source | None = None) -> bytes: ...
+
+
 def inline(body: bytes) -> Stored:
     """A small body as it is stored in the head; its ETag is the first 128 bits of its SHA-256."""
     return Stored(body, (), len(body), hashlib.sha256(body).hexdigest()[:32])
@@ -64,7 +75,7 @@ async def unless_replaced(
     """Yield the body. If a part is missing only because the object was replaced meanwhile, raise ReplacedMeanwhile.
 
     That includes a write that keeps the body as an older version: an evicted part then moves from the archive to the
-    disks, and the read may have missed it in both places.
+    disks, and the read may have missed it in both places. It also includes a change of the body's code.
     """
     async with contextlib.aclosing(body):
         try:
@@ -72,7 +83,7 @@ async def unless_replaced(
                 yield piece
         except BadBytes:
             now = await look(path)
-            if now is not None and now.generation == head.generation:
+            if now is not None and now.generation == head.generation and not _is_recoded(head, now):
                 raise
             raise ReplacedMeanwhile(f"{path!r} was replaced while its body was read; ask again") from None
 
@@ -100,6 +111,7 @@ class Uploads:
         self._prefer = prefer
         self.current: Callable[[int, ReplicaSet], ReplicaSet] = lambda slot, group: group
         """The replica set that a slot has by now: it may move while a body is on its way."""
+        self.stripes: Stripes
         self._spreading = Spreading(self._put_at, timing.part_s)
         self._write_room = Room(memory.uploads_bytes_max, "uploads")
         self._read_room = Room(memory.downloads_bytes_max, "downloads")
@@ -113,19 +125,28 @@ class Uploads:
         }
 
     async def store(
-        self, source: BodySource, slot: int, group: ReplicaSet, inline_bytes_max: int = INLINE_BODY_BYTES_MAX
+        self,
+        source: BodySource,
+        slot: int,
+        group: ReplicaSet,
+        inline_bytes_max: int = INLINE_BODY_BYTES_MAX,
+        path: str = "",
     ) -> Stored:
-        """Read the body to its end and make it durable.
+        """Read the body to its end and make it durable; with a `path`, in the code that is configured for that.
 
         A body above `inline_bytes_max` (at most INLINE_BODY_BYTES_MAX) is stored in parts, a smaller one in the head.
         Raises NoQuorum, DiskFull, TooLarge, BodyCutShort, Overloaded.
         """
 
-        async def put(digest: str, chunks: Sequence[bytes], size_bytes: int) -> None:
+        async def put(digest: str, chunks: Sequence[bytes], size_bytes: int) -> Code | None:
+            code = self.stripes.code_of(path, slot) if path else None
+            if code is not None and await self.stripes.try_to_store(slot, PartRef(digest, size_bytes, code), chunks):
+                return code
             stored_on = None
             while stored_on != (now := self.current(slot, group)):
                 await self._spreading.put(slot, now, digest, chunks, size_bytes)
                 stored_on = now
+            return None
 
         cutter = Cutter(self._write_room, self._timing.request_s, put, inline_bytes_max)
         try:
@@ -164,6 +185,9 @@ class Uploads:
         ahead: LentPart | None = None
 
         def lend(ref: PartRef, first: int, last: int) -> LentPart:
+            if ref.code is not None:  # to decode any of it takes as many bytes as the whole has
+                some = partial(self.stripes.read, slot, ref, range(first, last), source)
+                return LentPart(self._read_room, range(first, last), some, ref.size_bytes)
             whole = partial(self._part, slot, group, ref, source)
             if self._node_id not in group.nodes or ref.digest not in self._parts.verified:
                 return LentPart(self._read_room, range(ref.size_bytes), whole)
@@ -203,6 +227,21 @@ class Uploads:
         """Send a part from any replica that has it to all of them. Raises BadBytes, NoQuorum, DiskFull."""
         part = await self._part(slot, group, ref, None)
         await self._spreading.put(slot, group, ref.digest, [part], len(part))
+
+    async def recode(self, slot: int, group: ReplicaSet, ref: PartRef, code: Code | None) -> PartRef:
+        """Store a part again: as a whole stripe with this code, or replicated. Raises BadBytes, NoQuorum, DiskFull."""
+        if ref.code is None:
+            part = await self._part(slot, group, ref, None)
+        else:
+            part = await self.stripes.read(slot, ref, range(ref.size_bytes))
+            if await asyncio.to_thread(sha256, [part]) != ref.digest:
+                raise BadBytes(f"the shards of part {ref.digest} have other bytes")
+        recoded = PartRef(ref.digest, ref.size_bytes, code)
+        if code is None:
+            await self._spreading.put(slot, group, ref.digest, [part], len(part))
+        else:
+            await self.stripes.store(slot, recoded, [part], whole=True)
+        return recoded
 
     async def _part(
         self, slot: int, group: ReplicaSet, ref: PartRef, source: Source | None, must_keep: bool = False
@@ -286,6 +325,11 @@ async def _hedged(
     finally:
         for task in pending:
             task.cancel()
+
+
+def _is_recoded(read: Head, now: Head) -> bool:
+    version = now.at(read.version)
+    return version is not None and version.parts != read.parts
 
 
 def _overlapping(parts: tuple[PartRef, ...], start: int, end: int) -> list[tuple[PartRef, int, int]]:

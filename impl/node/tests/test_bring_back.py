@@ -67,7 +67,9 @@ class Bodies:
         self.on_disk: set[PartRef] = set()
         self._register = register
 
-    async def store(self, source: BodySource, slot: int, group: ReplicaSet, inline_bytes_max: int = 0) -> Stored:
+    async def store(
+        self, source: BodySource, slot: int, group: ReplicaSet, inline_bytes_max: int = 0, path: str = ""
+    ) -> Stored:
         body = stored(await source.read())
         self.on_disk.update(body.parts)
         return body

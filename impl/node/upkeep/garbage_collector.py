@@ -41,7 +41,7 @@ from prometheus_client.registry import Collector
 from impl import metrics
 from impl.doors import Clock
 from impl.errors import AmberioError
-from impl.model import UPLOAD_PARTS_START, UPLOADS_START, PartRef
+from impl.model import UPLOAD_PARTS_START, UPLOADS_START, PartRef, replicated
 from impl.node.request.lister import Lister
 from impl.node.request.uploads import Uploads
 from impl.node.topology import Topology
@@ -66,16 +66,20 @@ PAGE_REST_S: Final = 0.01
 log = structlog.get_logger(__name__)
 
 
-async def of_uploads(lister: Lister, digests: set[str]) -> set[str]:
-    """Those of these parts that an unfinished upload refers to, as reported by a quorum of all registers."""
-    found: set[str] = set()
+async def uploaded(lister: Lister) -> AsyncIterator[set[PartRef]]:
+    """The parts that unfinished uploads refer to, as reported by a quorum of all registers; in pages."""
     after: str | None = None
     while True:
         page = await lister.page(UPLOAD_PARTS_START, UPLOADS_PAGE, after, include_deleted=False)
-        found |= digests & named_by_uploads((head for _, head in page.items))
+        yield named_by_uploads(head for _, head in page.items)
         after = page.next_after
         if after is None:
-            return found
+            return
+
+
+async def of_uploads(lister: Lister, digests: set[str]) -> set[str]:
+    """Those of these replicated parts that an unfinished upload refers to."""
+    return {ref.digest async for refs in uploaded(lister) for ref in replicated(refs) if ref.digest in digests}
 
 
 EndUploads = Callable[[], Awaitable[None]]
@@ -131,7 +135,8 @@ class GarbageCollector(Collector):
         yield metrics.GC_SLOTS_UNREADABLE.of(len(self._unreadable))
 
     @property
-    def _grace_s(self) -> float:
+    def grace_s(self) -> float:
+        """The grace period as it is now."""
         return min(self._usual_grace_s, FULL_GRACE_S) if self._is_full() else self._usual_grace_s
 
     async def look(self) -> None:
@@ -170,7 +175,7 @@ class GarbageCollector(Collector):
         unused = {(slot, digest) for slot, digest in unused if slot not in self._unreadable}
         now_s = self._clock.monotonic_s()
         since_s = self._parts.uses.seen(present - unused, unused, now_s)
-        over = [part for part in grace_is_over(since_s, now_s, self._grace_s) if self._store.is_serving(part[0])]
+        over = [part for part in grace_is_over(since_s, now_s, self.grace_s) if self._store.is_serving(part[0])]
         if over:
             await self._discard(over)
         for slot in sorted({slot for slot, _ in missing}):
@@ -192,7 +197,7 @@ class GarbageCollector(Collector):
                 may_be_evicted = self._evicts and may_evict(register)
                 for version in named_by(register.head):
                     is_evicted = may_be_evicted and version == register.head.current
-                    for ref in version.parts:
+                    for ref in replicated(version.parts):
                         yield (slot, ref.digest), ref, is_evicted
             await self._clock.sleep(PAGE_REST_S)
 
@@ -203,7 +208,7 @@ class GarbageCollector(Collector):
         for slot, digest in unused:
             if digest in uploading:
                 self._parts.uses.used((slot, digest))
-            elif self._clock.monotonic_s() - began_s <= self._grace_s / 2:
+            elif self._clock.monotonic_s() - began_s <= self.grace_s / 2:
                 count += await self._parts.discard(slot, digest)
         if count:
             log.info("collected parts that no head names", parts=count)

@@ -10,7 +10,6 @@ The position in the parts is stored with the registers, slot by slot, so that a 
 beginning of a slot.
 """
 
-import re
 from collections.abc import Iterator
 from typing import Final
 
@@ -29,9 +28,6 @@ from impl.storage.face import Upkeep
 from impl.storage.parts import PartStore
 from impl.storage.sqlite.pages import PAGE_BYTES
 
-DIGEST: Final = re.compile(r"[0-9a-f]{64}")
-PLACE: Final = "scrubbed_slots"
-"""The stored counter of how many of the node's slots the current pass has finished."""
 REMEMBER_S: Final = 10.0
 SLOTS_AT_ONCE: Final = 32
 ROWS_PAGE: Final = 64
@@ -53,6 +49,9 @@ class Scrubbed(msgspec.Struct):
 
 class Scrubber(Collector):
     """Checks the parts on one node's disk, in endless passes."""
+
+    place_key = "scrubbed_slots"
+    """The stored counter of how many of the node's slots the current pass has finished."""
 
     def __init__(
         self,
@@ -86,18 +85,18 @@ class Scrubber(Collector):
 
     async def scrub(self) -> None:
         """Continue the current pass to its end. Raises InternalError if the disk fails."""
-        self._place = await self._store.recall(PLACE)
+        self._place = await self._store.recall(self.place_key)
         remembered_s = self._clock.monotonic_s()
         for first in range(self._place, len(self._slots), SLOTS_AT_ONCE):
             names = await self._parts.names(self._slots[first : first + SLOTS_AT_ONCE])
             for place, slot in enumerate(self._slots[first : first + SLOTS_AT_ONCE], start=first):
-                for _, digest in (each for each in names if each[0] == slot and DIGEST.fullmatch(each[1])):
+                for _, digest in (each for each in names if each[0] == slot and self._parts.is_name(each[1])):
                     await self._check_part(slot, digest)
                 self._place = place + 1
                 if self._clock.monotonic_s() - remembered_s >= REMEMBER_S:
-                    await self._store.remember(PLACE, self._place)
+                    await self._store.remember(self.place_key, self._place)
                     remembered_s = self._clock.monotonic_s()
-        await self._store.remember(PLACE, 0)
+        await self._store.remember(self.place_key, 0)
         self._place = 0
         self.total.passes += 1
 

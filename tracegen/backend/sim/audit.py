@@ -17,13 +17,24 @@ from contextlib import closing
 from pathlib import PurePath
 from typing import Final
 
-from impl.model import NULL_VERSION, PART_BYTES, SYSTEM_START, UPLOAD_PARTS_START, UPLOADS_START, Ballot, Head, slot_of
+from impl.model import (
+    NULL_VERSION,
+    PART_BYTES,
+    SYSTEM_START,
+    UPLOAD_PARTS_START,
+    UPLOADS_START,
+    Ballot,
+    Head,
+    replicated,
+    slot_of,
+)
 from impl.protocol.placement import Table
 from impl.storage.engine import Engine, Scan
 from impl.storage.walks import check_page
+from tracegen.backend.sim import stripes
 from tracegen.backend.sim.disks import SimDisks
 from tracegen.backend.sim.small_limits import PIECE_BYTES
-from tracegen.backend.sim.vfs import SimDisk
+from tracegen.backend.sim.vfs import SimDisk, is_intact
 
 PATHS_MAX: Final = 1_000_000
 HEADS_BYTES_MAX: Final = 1 << 30
@@ -106,6 +117,8 @@ def unstored(
     body: bytes,
     write_quorum: int,
     is_archived: Callable[[str], bool],
+    *,
+    is_grace_short: bool,
 ) -> list[str]:
     """One line for each part of an acknowledged body that a power cut of all machines could leave on too few disks.
 
@@ -118,7 +131,9 @@ def unstored(
 
     def is_stored(content: bytes) -> bool:
         holders = holders_of(content)
-        return len(holders) + _replaced(disks, disks, holders) >= write_quorum
+        if len(holders) + _replaced(disks, disks, holders) >= write_quorum:
+            return True
+        return stripes.is_durable(disks, hashlib.sha256(content).hexdigest(), may_be_collected=is_grace_short)
 
     def is_stored_in_any_way(block: bytes) -> bool:
         """A node that is short of memory cuts a part after any piece that has arrived."""
@@ -132,7 +147,8 @@ def unstored(
         if not is_archived(digest) and not is_stored_in_any_way(block):
             on = ", ".join(holders_of(block)) or "no disk"
             problems.append(
-                f"the write of {target} was acknowledged with its part {digest[:12]} on {on}; not on {write_quorum}"
+                f"the write of {target} was acknowledged with its part {digest[:12]} on {on}; not on {write_quorum}, "
+                "nor as a stripe with a spare shard"
             )
     return problems
 
@@ -147,9 +163,9 @@ def _digests(disk: SimDisk | SimDisks) -> dict[str, bool]:
     found: dict[str, bool] = {}
     for name, content in disk.files():
         file = PurePath(name)
-        if file.parent.name in ("parts", "rotten"):
+        if file.parent.name in ("parts", "shards", "rotten"):
             digest = file.name
-            is_right = digest in disk.rotted or hashlib.sha256(content).hexdigest() == digest
+            is_right = digest in disk.rotted or is_intact(digest, content)
             found[digest] = found.get(digest, False) or is_right
     return found
 
@@ -170,8 +186,8 @@ def _heads(engines: Sequence[Callable[[], Engine]]) -> Heads:
 
 
 def digests_in(head: Head) -> set[str]:
-    """The parts of all versions of a head."""
-    return {ref.digest for version in head.versions for ref in version.parts}
+    """The replicated parts of all versions of a head."""
+    return {ref.digest for version in head.versions for ref in replicated(version.parts)}
 
 
 def _uploading(heads: Mapping[str, Heads], total_slots: int, quorum: int) -> Iterator[tuple[str, str, int]]:

@@ -22,6 +22,7 @@ from impl.storage.memory import Budget
 from tracegen.archive.face import Existing
 from tracegen.archive.shape import KEY_PREFIX, NO_ARCHIVE, ArchiveShape
 from tracegen.backend.face import Crossing, NodeState
+from tracegen.backend.sim import stripes
 from tracegen.backend.sim.archive import SimBucket
 from tracegen.backend.sim.audit import audit, rotten_rows, unstored
 from tracegen.backend.sim.connection import SimConnection
@@ -35,7 +36,14 @@ from tracegen.backend.sim.old_copies import old_for_certain
 from tracegen.backend.sim.rest import Rest
 from tracegen.backend.sim.rotting import rot
 from tracegen.backend.sim.rules import DRILLS, SimCourier
-from tracegen.backend.sim.settings import SECRET, cluster_table, draw_archive_limits, draw_limits, settings_of
+from tracegen.backend.sim.settings import (
+    SECRET,
+    body_settings,
+    cluster_table,
+    draw_archive_limits,
+    draw_limits,
+    settings_of,
+)
 from tracegen.backend.sim.vfs import SimDisk
 from tracegen.places import RunPlaces
 from tracegen.scenario import ClusterShape
@@ -49,6 +57,8 @@ LATENCY_S: Final = (0.0001, 0.002)
 BYTES_PER_S: Final = 5e6
 TRY_AGAIN_S: Final = 0.01
 PROBE_BYTES: Final = 64
+SHORT_GRACE_S: Final = 1.0
+"""With a shorter grace period, parts are collected while they are being written."""
 
 
 class SimWire:
@@ -124,6 +134,8 @@ class SimCluster:
         self._places = places
         self._names = shape.node_ids
         self._has_drill = shape.drill == "failure_detector"
+        self._is_grace_short = 0 < shape.parts_grace_s < SHORT_GRACE_S
+        self._settled_epoch = 0
         self._problems: list[str] = []
         self._paths: dict[str, None] = {}
         limits = draw_limits(random.Random(f"{seed}/limits"), shape)
@@ -159,6 +171,9 @@ class SimCluster:
         }
         self._drill = DRILLS[shape.drill](self, seed, self._now_ms) if shape.drill in DRILLS else None
         for node in self._nodes.values():
+            node.on_removed = functools.partial(self._removed, node)
+            if shape.later_code != "same":
+                node.later_bodies = body_settings(shape.later_code, shape.nodes)
             node.courier = SimCourier(self._drill, f"{seed}/{node.name}") if self._drill else None
         self.operators = MembershipDrill(tuple(self._nodes.values()), shape, seed)
         self._rest = Rest(tuple(self._nodes.values()), shape, archive)
@@ -219,7 +234,13 @@ class SimCluster:
                 self._problems.append(f"the write of {target} is said to be encrypted, but a disk has its plaintext")
         elif len(body) > INLINE_BODY_BYTES_MAX:
             had_part = self._bucket.had_part if self._bucket is not None else lambda _: False
-            self._problems += unstored(self._disks, target, body, self._table.write_quorum, had_part)
+            self._problems += unstored(
+                self._disks, target, body, self._table.write_quorum, had_part, is_grace_short=self._is_grace_short
+            )
+
+    def _removed(self, node: SimNode, file: str) -> None:
+        insides = (inside for each in self._nodes.values() if (inside := each.inside()))
+        node.violations |= dict.fromkeys(stripes.after_deletion(self._disks, insides, node.name, file))
 
     def asked(self, path: str) -> None:
         """A client has sent a request for this path."""
@@ -229,7 +250,16 @@ class SimCluster:
         for node in self._nodes.values():
             node.check_marks()
             node.check_parts(self._paths, self._may_lack_parts)
+        if self._settings.bodies.rules:
+            self._watch_removals()
         self.loop.call_later(WATCH_EVERY_S, self._keep_watch, context=contextvars.Context())
+
+    def _watch_removals(self) -> None:
+        insides = [inside for node in self._nodes.values() if (inside := node.inside())]
+        for membership in (inside.running.node.membership() for inside in insides):
+            if membership.is_settled and membership.epoch > self._settled_epoch:
+                self._settled_epoch = membership.epoch
+                self._problems += stripes.when_settled(self._disks, insides, membership)
 
     def _may_lack_parts(self, node: str, path: str, generation: int) -> bool:
         """A node that recovers a register may take over a head that was replaced, and collected, meanwhile."""

@@ -13,7 +13,7 @@ import apsw
 from impl.background import BackgroundTask
 from impl.cluster.marks import Marks
 from impl.errors import InternalError
-from impl.model import UPLOAD_PARTS_START, Register
+from impl.model import UPLOAD_PARTS_START, Register, replicated
 from impl.node.life.running import Running
 from impl.storage.digests import counted
 from impl.storage.disks import Disks
@@ -109,9 +109,9 @@ class Inside:
                 continue
             head = register.head
             is_archived = not head.version and register.is_settled and register.archived >= head.generation
-            for ref in head.parts:
+            for ref in replicated(head.parts):
                 uses.setdefault((at, ref.digest), []).append(Use(path, is_archived))
-            for ref in (ref for version in head.older for ref in version.parts):
+            for ref in (ref for version in head.older for ref in replicated(version.parts)):
                 uses.setdefault((at, ref.digest), []).append(Use(path, False))
         return uses
 

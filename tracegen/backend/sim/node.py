@@ -11,6 +11,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Final, Literal, TypeVar
 
+import msgspec
 import structlog
 
 from impl.access.auth import Verifier
@@ -175,6 +176,9 @@ class SimNode:
         self.is_dark = False
         self.courier: Courier | None = None
         """With one, the node runs the jobs that carry out the rules of buckets."""
+        self.later_bodies = settings.bodies
+        """The section `bodies` from its second start on."""
+        self.on_removed: Callable[[str], None] = lambda file: None
         self._settings = settings
         self._table = table
         self._loop = loop
@@ -202,6 +206,11 @@ class SimNode:
         now = self._now
         return now is not None and now.running is not None and not now.is_draining
 
+    @property
+    def has_restarted(self) -> bool:
+        """Has an incarnation ended?"""
+        return bool(self._buried)
+
     # -- start and stop
 
     async def start(self, is_new: bool = False) -> None:
@@ -211,6 +220,8 @@ class SimNode:
         has recovered from the others.
         """
         self.is_dark = False
+        if self.has_restarted:
+            self._settings = msgspec.structs.replace(self._settings, bodies=self.later_bodies)
         now = self._now = _Incarnation(self.name, self._loop)
         try:
             running = await self._unless_ended(now, self._start(is_new))
@@ -455,6 +466,7 @@ class SimNode:
     def _removed(self, file: str) -> None:
         """The node has deleted a file. If that was a part, only bodies that are in the archive may have needed it."""
         self._removed_s = self._loop.time()
+        self.on_removed(file)
         inside, part = self.inside(), part_in(file)
         if inside is None or part is None:
             return

@@ -12,6 +12,7 @@ from typing import Final
 
 from impl.model import SYSTEM_START
 from tracegen.archive.shape import ArchiveShape
+from tracegen.backend.sim import stripes
 from tracegen.backend.sim.audit import digests_in, uploads_left
 from tracegen.backend.sim.inside import Inside
 from tracegen.backend.sim.node import SimNode
@@ -36,6 +37,7 @@ class Rest:
 
     def __init__(self, nodes: Sequence[SimNode], shape: ClusterShape, archive: ArchiveShape) -> None:
         self._nodes = nodes
+        self._shape = shape
         self._archive = archive
         self._scrubs = shape.heal_every_s > 0 and 0 < shape.parts_grace_s <= SOON_S
         self._heals = shape.heal_every_s > 0
@@ -44,12 +46,14 @@ class Rest:
 
     async def repaired(self) -> list[str]:
         """The damage that nodes fail to repair. Call it before the final reads and writes, which repair, too."""
-        return await self._lasting(self._damage, *([_rotten_rows, self._unshipped] if self._heals else []))
+        return await self._lasting(
+            self._damage, self._stripes, *([_rotten_rows, self._unshipped] if self._heals else [])
+        )
 
     async def reached(self) -> list[str]:
         """Everything that keeps the cluster from being at rest."""
         return await self._lasting(
-            self._damage, _rotten_rows, self._garbage, self._archiving, self._stalls, _leaks, _beliefs
+            self._damage, self._stripes, _rotten_rows, self._garbage, self._archiving, self._stalls, _leaks, _beliefs
         )
 
     async def _lasting(self, *checks: Callable[[Nodes], Iterator[str]]) -> list[str]:
@@ -85,6 +89,14 @@ class Rest:
                     continue  # all replicas may have evicted it
                 if content is None or digest in unreadable or hashlib.sha256(content).hexdigest() != digest:
                     yield f"{node.name} has no good copy of the part {digest[:12]} of {uses[0].path}"
+
+    def _stripes(self, nodes: Nodes) -> Iterator[str]:
+        """Stripes are repaired, moved, converted and collected."""
+        if self._scrubs and (self._shape.code, self._shape.later_code) != ("none", "same"):
+            disks = {node.name: node.disk for node in self._nodes}
+            first, later = self._shape.code, self._shape.later_code
+            codes = {node.name: later if node.has_restarted and later != "same" else first for node in self._nodes}
+            yield from stripes.at_rest(disks, [inside for _, inside in nodes], self._shape, codes)
 
     def _unshipped(self, nodes: Nodes) -> Iterator[str]:
         """Objects that the scenario archives get there, whatever the nodes have queued or set aside."""
@@ -139,7 +151,7 @@ class Rest:
     def _stalls(self, nodes: Nodes) -> Iterator[str]:
         """Background tasks go on succeeding. Those that rest for hours after a failure are not waited for."""
         resting = ["chosen deletions"]  # until the next delete
-        resting += [] if self._scrubs else ["parts", "scrubbing", "scrubbing rows"]
+        resting += [] if self._scrubs else ["parts", "shards", "scrubbing", "scrubbing shards", "scrubbing rows"]
         resting += [] if self._forgets else ["tombstones"]
         for node, inside in nodes:
             for task in inside.background:

@@ -12,6 +12,7 @@ from impl.access.credentials import Credential, Credentials, Identity
 from impl.access.settings import NativeSettings
 from impl.archive.retries import Limits as ArchiveLimits
 from impl.archive.settings import ArchiveSettings, ScanSettings, read_archive
+from impl.bodies.settings import BodySettings, read_bodies
 from impl.cluster.registry.embedded import Cluster as ClusterTable
 from impl.cluster.registry.embedded import Wanted
 from impl.config.rules import RuleSettings
@@ -32,6 +33,7 @@ from impl.config.settings import (
 )
 from impl.errors import ConfigError
 from impl.protocol.placement import Site, place
+from tracegen import codes
 from tracegen.archive.shape import IMPORT_PAGE, ArchiveShape
 from tracegen.backend.sim import rules
 from tracegen.backend.sim.small_limits import PIECE_BYTES, SMALL_SHARE
@@ -45,6 +47,8 @@ SECRET: Final = "simulated-secret"
 KEYS: Final = Credentials(
     Credential(Identity(key["access_key_id"], key["access_key_id"]), key["secret"]) for key in (KEY, GUEST_KEY)
 )
+REPAIR_BYTES_PER_S: Final = 256 * 1024
+"""Slow enough that faults strike during repairs."""
 SCRUB_BYTES_PER_S: Final = 16 * 1024**2
 SCRUB_ROW_BYTES_PER_S: Final = 64 * 1024
 """Fast enough for several passes in a run, and slow enough that these cost little."""
@@ -76,6 +80,7 @@ def settings_of(
         limits=limits,
         storage=StorageSettings(shape.engine),
         healing=_healing(shape),
+        bodies=body_settings(shape.code, shape.nodes),
         trace=TraceSettings(traces is not None, traces),
         logging=LoggingSettings(),
         routes={},
@@ -130,6 +135,18 @@ def _archive_settings(shape: ArchiveShape) -> ArchiveSettings:
     section = Section("archive", shape.node_config(place), faults)
     settings = read_archive(section)
     section.refuse_unknown()
+    try:
+        faults.raise_any()
+    except ConfigError as error:
+        raise HarnessError(str(error)) from error
+    return settings
+
+
+def body_settings(code: str, nodes: int) -> BodySettings:
+    """The section `bodies`, parsed as from a file. Raises HarnessError for what the server would refuse."""
+    faults = Faults("the scenario")
+    tree = {**codes.node_config(code), "repair_bytes_per_s": REPAIR_BYTES_PER_S}
+    settings = read_bodies(Section("bodies", tree, faults), nodes)
     try:
         faults.raise_any()
     except ConfigError as error:

@@ -7,11 +7,15 @@ wrote. The harness switches on faults: no space, errors, bit rot, slowness.
 import errno
 import hashlib
 import random
+import re
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import BinaryIO, Final
 
 import apsw
+
+from impl.bodies import shard
+from impl.errors import BadBytes
 
 SECTOR_BYTES: Final = 512
 TRACE_BUFFER_BYTES: Final = 1 << 20
@@ -21,6 +25,18 @@ SEEN_SHARE: Final = 0.5
 """How often data that a failed sync has lost can still be read, as on Linux."""
 LOG_PAGES: Final = (20, 200, 8000)
 """The log size in pages at which SQLite runs a checkpoint. Most runs would not reach its default."""
+_OF_BODIES: Final = re.compile("/parts/|/shards/")
+
+
+def is_intact(name: str, content: bytes) -> bool:
+    """Does a part's or a shard's file have the content that its name states?"""
+    if not shard.NAME.fullmatch(name):
+        return hashlib.sha256(content).hexdigest() == name
+    try:
+        shard.parse(name, content)
+    except BadBytes:
+        return False
+    return True
 
 
 class _File:
@@ -225,7 +241,7 @@ class SimDisk:
         return {name.rpartition("/")[2] for name in self._newest_parts() if self._files[name].is_unreadable}
 
     def _newest_parts(self) -> Iterator[str]:
-        return (name for name in reversed(self._files) if "/parts/" in name and len(self._files[name].content))
+        return (name for name in reversed(self._files) if _OF_BODIES.search(name) and len(self._files[name].content))
 
     def files(self, within: str = "") -> Iterator[tuple[str, bytes]]:
         """The files with `within` in their names, and their content as a program would read it now."""
@@ -234,7 +250,7 @@ class SimDisk:
     def is_rotten(self, digest: str) -> bool:
         """Does the content of this part no longer match its name?"""
         kept = (file.content for name, file in self._files.items() if name.endswith(f"/{digest}"))
-        return any(hashlib.sha256(content).hexdigest() != digest for content in kept)
+        return any(not is_intact(digest, bytes(content)) for content in kept)
 
     def is_durable(self, digest: str) -> bool:
         """Would a file of this name survive a power cut as it was written? Also true if the node has removed it."""

@@ -119,11 +119,12 @@ class Held:
             if IN_HEAD_BYTES_MAX < (each.size_bytes or 0) <= PIECE_BYTES_MAX
         }
         found = []
+        in_shards = {file.name.partition(".")[0] for file in disks.glob("**/shards/*")}  # the final reads judge these
         for node, own in sorted(self._held.items()):
             files = {file.name for file in (disks / node).rglob("*") if file.is_file()}
             for path, (generation, _, _) in sorted(own.items()) if files else ():
                 digest = bodies.get((path, generation))
-                if digest is not None and digest not in files:
+                if digest is not None and digest not in files and digest not in in_shards:
                     found.append(f"{node} holds generation {generation} of {path} without its body {digest[:12]}")
         return found
 

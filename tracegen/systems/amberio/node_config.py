@@ -8,6 +8,7 @@ from typing import Final
 
 import yaml
 
+from tracegen import codes
 from tracegen.scenario import ClusterShape
 
 DRAIN_S: Final = 4.0  # how long a node may take to finish its requests when it is asked to stop
@@ -92,6 +93,8 @@ def node_config(
         "storage": {"engine": shape.engine},
         "routes": dict(routes),
     }
+    if shape.code != "none":
+        config["bodies"] = codes.node_config(shape.code)
     if shape.apis == "mixed":
         config["grpc"] = {"enabled": True}
     return config | dict(archive)

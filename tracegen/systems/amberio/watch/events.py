@@ -5,12 +5,15 @@ server, so that a bug cannot hide in both.
 """
 
 from collections.abc import Collection, Iterable, Sequence
+from functools import reduce
+from operator import or_
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 import xxhash
 
+from tracegen.codes import Shape
 from tracegen.errors import HarnessError
 
 Ballot = tuple[int, str] | None
@@ -46,6 +49,35 @@ class Scan(Line, tag=True, gc=False, kw_only=True):
 
 class List(Line, tag=True, gc=False, kw_only=True):
     """A page of a listing. It is checked against the clients' histories, not by the rules of registers."""
+
+
+class OfStripe(Line, gc=False, kw_only=True):
+    """An event of a stripe, with the fields of all their kinds; `stripes.py` judges them."""
+
+    stripe: str
+    task: tuple[str, int, int]
+    cause: tuple[str, ...]
+    index: int = -1
+    indexes: tuple[int, ...] = ()
+    code: Shape = Shape(1, 0, 0)
+    counted: tuple[tuple[str, int], ...] = ()
+    sources: tuple[tuple[str, int], ...] = ()
+    target: tuple[tuple[str, int], ...] = ()
+    replicas: tuple[str, ...] = ()
+    nodes: int = 0
+
+    @property
+    def shards(self) -> tuple[int, ...]:
+        return self.indexes if self.index < 0 else (self.index,)
+
+
+_OF_STRIPES: Final = [
+    msgspec.defstruct(kind, [], bases=(OfStripe,), tag=True, gc=False)
+    for kind in (
+        *("StoreShard", "FindShards", "VerifyShards", "StoreStripe", "PinStripe", "AdmitStripe", "UnpinStripe"),
+        *("NameStripe", "RebuildShards", "MarkShard", "DenyStripe", "CollectShard", "RetireShard"),
+    )
+]
 
 
 class Event(Line, gc=False, kw_only=True):
@@ -361,7 +393,7 @@ AnyLine = (
     | Evict
     | Answer
 )
-_DECODER: Final = msgspec.json.Decoder(AnyLine)
+_DECODER: Final[msgspec.json.Decoder[Any]] = msgspec.json.Decoder(reduce(or_, _OF_STRIPES, AnyLine))
 
 Files = dict[str, list[Any]]
 """The lines of each incarnation ("n1.2") in order; the line with number seq is at index seq - 1."""

@@ -12,7 +12,7 @@ from tracegen.errors import HarnessError
 from tracegen.places import RunPlaces
 from tracegen.report import RunReport
 from tracegen.systems.amberio import MANIFEST
-from tracegen.systems.amberio.watch import events, register
+from tracegen.systems.amberio.watch import events, register, stripes
 from tracegen.systems.amberio.watch.reached import Reached, reached_in
 
 By = Literal["trace", "history", "run"]
@@ -75,4 +75,8 @@ def _in_traces(places: RunPlaces) -> tuple[list[Finding], int, frozenset[Reached
         return [Finding("trace", "", "order", str(error))], 0, frozenset()
     count = sum(map(len, files.values()))
     found = [Finding("trace", each.key, each.rule, str(each), each.position) for each in violations]
+    found += [
+        Finding("trace", event.stripe, guard, f"{type(event).__name__} {event.id} of {event.stripe}: not {guard}")
+        for event, guard in stripes.judge(files)
+    ]
     return found, count, reached_in(files)

@@ -1,0 +1,53 @@
+"""O2: the section `bodies` chooses a code for each path, and refuses one that would not keep its promise."""
+
+import pytest
+
+from impl.config.file import settings_of
+from impl.config.settings import Settings
+from impl.errors import ConfigError
+from impl.model import Code
+
+
+def settings(bodies: object, nodes: int = 6, **more: object) -> Settings:
+    listed = [{"node_id": f"n{n}", "bind_addr": f"h{n}:1", "disks": [{"path": "/d"}]} for n in range(nodes)]
+    tree = {"initial_cluster": {"nodes": listed}, "auth": {"cluster_secret": "long-enough"}, "bodies": bodies, **more}
+    return settings_of(tree, {}, "config.yaml")
+
+
+def test_the_longest_prefix_chooses_the_code_and_internal_registers_have_none() -> None:
+    rules = [{"prefix": "a/", "replication": 1}, {"prefix": "a/b/"}, {"prefix": "c/", "lrc": {}}]
+    bodies = settings({"rs": {"k": 4, "m": 2}, "rules": rules}).bodies
+    assert [bodies.code_of(path) for path in ("x", "a/x", "a/b/x", "c/x", "/b/x")] == [
+        Code(4, 0, 2, "isa_l_cauchy"),
+        Code(1, 0, 0, ""),
+        None,
+        Code(6, 2, 2, "isa_l_vandermonde"),
+        None,
+    ]
+
+
+@pytest.mark.parametrize(
+    ("bodies", "said"),
+    [
+        ({"rs": {"k": 6, "m": 5}, "backend": "isa_l_vandermonde"}, r"cannot decode it without .*; use isa_l_cauchy"),
+        ({"lrc": {}, "backend": "isa_l_cauchy"}, "use isa_l_vandermonde or liberasurecode"),
+        ({"rs": {"k": 16, "m": 5}}, "21 shards; use 20 at most"),
+        ({"rs": {"k": 8, "m": 1}}, "it needs 9 nodes.*the file lists 6"),
+        ({"replication": 7}, "it needs 7 nodes"),
+        ({"lrc": {"k": 5}}, "make k a multiple of local"),
+        ({"rs": {}, "replication": 3}, "so is replication; use one of them"),
+        ({"rs": "4+2"}, "bodies.rs is '4.2': use a mapping"),
+        ({"rules": [{"prefix": "a"}, {"prefix": "a"}]}, "give each rule its own"),
+    ],
+)
+def test_a_code_that_cannot_work_is_refused_with_the_remedy(bodies: object, said: str) -> None:
+    with pytest.raises(ConfigError, match=said):
+        settings(bodies)
+
+
+def test_what_is_to_be_evicted_cannot_be_coded() -> None:
+    archive = {"archive_type": "directory", "directory": {"path": "/a"}, "mode": "none", "evict_above_bytes": 1}
+    archive["rules"] = [{"prefix": "cache/", "mode": "write_back"}]
+    assert settings({"rules": [{"prefix": "kept/", "rs": {}}]}, archive=archive)
+    with pytest.raises(ConfigError, match=r"bodies is rs 4\+2 for cache/ but shards are never evicted"):
+        settings({"rs": {}}, archive=archive)

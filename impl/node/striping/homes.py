@@ -1,0 +1,53 @@
+"""How the bodies of a path should be coded, and where their shards belong, in the current epoch."""
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+from impl.bodies.settings import BodySettings
+from impl.cluster.epochs import Epochs
+from impl.model import Code
+from impl.protocol.placement import Site, homes
+from impl.protocol.striping import is_durable
+
+
+class Layout(NamedTuple):
+    """The node of each shard, and the failure domain of each node: its rack, if the code can bear to lose one."""
+
+    nodes: tuple[str, ...]
+    domain: Callable[[str], str]
+    is_durable: bool
+
+
+class Homes:
+    """Shards belong on active nodes; those that are leaving or dead get none."""
+
+    def __init__(self, epochs: Epochs, settings: BodySettings) -> None:
+        self._epochs = epochs
+        self._settings = settings
+        self._members = epochs.current.members
+        self._layouts: dict[tuple[int, Code], Layout] = {}
+
+    @property
+    def active(self) -> int:
+        """How many nodes can be homes."""
+        return len(self._epochs.current.nodes("active"))
+
+    def code_of(self, path: str, slot: int) -> Code | None:
+        """The code for a path's bodies. None, for replication, also if the cluster has become too small for it."""
+        code = self._settings.code_of(path)
+        if code is None or (code.k == 1 and code.width == self._epochs.current.factor):
+            return None
+        return code if self.of(slot, code).is_durable else None
+
+    def of(self, slot: int, code: Code) -> Layout:
+        """Where the shards of a slot's stripes belong."""
+        members = self._epochs.current.members
+        if members is not self._members:
+            self._members, self._layouts = members, {}
+        if (slot, code) not in self._layouts:
+            sites = [Site(each.node, each.rack, each.weight) for each in members if each.state == "active"]
+            nodes, racks = homes(slot, sites, code.width), {each.node: each.rack for each in members}
+            whole = [(node, index) for index, node in enumerate(nodes)]
+            domain = racks.__getitem__ if is_durable(code, whole, racks.__getitem__) else str
+            self._layouts[slot, code] = Layout(nodes, domain, is_durable(code, whole))
+        return self._layouts[slot, code]

@@ -1,0 +1,36 @@
+"""When a pass over all stripes is due: after any node has come or gone, after a failure, and once in a while."""
+
+from collections.abc import Awaitable, Callable
+
+from impl.cluster.liveness import Liveness
+from impl.doors import Clock
+from impl.node.topology import Topology
+
+
+class Schedule:
+    """Passes are at most `every_s` apart. One that leaves work undone is repeated after `again_s`, then twice that."""
+
+    def __init__(self, topology: Topology, liveness: Liveness, clock: Clock, *, every_s: float, again_s: float) -> None:
+        self._topology = topology
+        self._liveness = liveness
+        self._clock = clock
+        self._every_s = every_s
+        self._again_s = again_s
+        self._wait_s = 0.0
+        self._ended_s = 0.0
+        self._failures = 0
+        self._cluster: object = None
+
+    async def run_if_due(self, one_pass: Callable[[], Awaitable[bool]]) -> None:
+        """`one_pass` returns False if it has left work that a second try may get done."""
+        cluster = self._topology.epoch, [self._liveness.status(node) for node in self._topology.others]
+        if cluster == self._cluster and self._clock.monotonic_s() - self._ended_s < self._wait_s:
+            return
+        self._failures = 1 + (self._failures if cluster == self._cluster else 0)
+        self._cluster = cluster
+        try:
+            if await one_pass():
+                self._failures = 0
+        finally:
+            again_s = self._again_s * 2 ** min(self._failures - 1, 20) if self._failures else self._every_s
+            self._wait_s, self._ended_s = min(again_s, self._every_s), self._clock.monotonic_s()

@@ -1,0 +1,82 @@
+"""O2: erasure coding under faults. The honest server passes, each of its mutants is caught, and TLC agrees."""
+
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from checker.verify import Options, verify
+from tracegen import scenario as scenarios
+from tracegen.mutants import catalogue
+from tracegen.swarm.trial import try_seed
+
+SHOWN_BY: Final = {
+    "accepted-unseen": "collected-early",
+    "acknowledged-at-k": "two-down",
+    "bad-sector-counts": "bad-disks",
+    "collected-on-one-denial": "collected-early",
+    "conversion-drops-versions": "converted",
+    "conversion-keeps-copies": "converted",
+    "conversion-overwrites": "converted",
+    "denied-while-pinned": "collected-early",
+    "forgotten-without-a-rule": "converted-back",
+    "found-and-still-marked": "collected-early",
+    "head-before-shards": "two-down",
+    "homes-ignore-racks": "rack-lost",
+    "homes-on-one-node": "two-down",
+    "never-collected": "converted-back",
+    "older-versions-collected": "converted",
+    "parities-not-repaired": "local-repair",
+    "range-from-the-first-shard": "two-down",
+    "removed-with-its-shards": "moved",
+    "retired-before-copied": "moved",
+    "retired-unverified": "moved",
+    "rot-unchecked": "bad-disks",
+    "uploads-collected": "of-uploads",
+}
+SCENARIOS: Final = [name for name in scenarios.names() if name.startswith("stripes-")]
+SEEDS: Final = range(1, 9)
+
+
+def test_every_mutant_of_stripes_has_its_scenario() -> None:
+    assert [f"stripe-{name}" for name in SHOWN_BY] == [name for name in catalogue.names() if name.startswith("stripe-")]
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("name", SCENARIOS)
+def test_the_honest_server_passes(name: str, tmp_path: Path) -> None:
+    outcome = try_seed(1, (), tmp_path, scenario=scenarios.find(name))
+    assert (outcome.found, outcome.is_adequate) == ((), True)
+
+
+@pytest.mark.simulations
+@pytest.mark.parametrize("mutant", SHOWN_BY)
+def test_a_mutant_is_caught(mutant: str, tmp_path: Path) -> None:
+    scenario = scenarios.find(f"stripes-{SHOWN_BY[mutant]}")
+    outcomes = (try_seed(seed, (f"stripe-{mutant}",), tmp_path, scenario=scenario) for seed in SEEDS)
+    assert any(outcome.found and outcome.operations and not outcome.is_crash for outcome in outcomes)
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize(
+    ("mutant", "guard"),
+    [
+        ("acknowledged-at-k", "Survives"),
+        ("denied-while-pinned", r"\in pins"),
+        ("retired-unverified", "verified"),
+    ],
+)
+def test_tlc_names_the_guard_that_a_mutant_breaks(mutant: str, guard: str, tmp_path: Path) -> None:
+    scenario = scenarios.find(f"stripes-{SHOWN_BY[mutant]}")
+    outcomes = (try_seed(seed, (f"stripe-{mutant}",), tmp_path, scenario=scenario) for seed in SEEDS)
+    verdict = verify(Path(next(outcome.kept for outcome in outcomes if "trace" in outcome.by)), Options())
+    assert verdict.status == "refused"
+    assert any(guard in each.text + each.of for each in verdict.refused[0].conjuncts if each.holds is False)
+
+
+@pytest.mark.deep
+def test_tlc_accepts_an_honest_run_that_takes_every_action(tmp_path: Path) -> None:
+    outcome = try_seed(1, (), tmp_path, is_wanted=True, scenario=scenarios.find("stripes-moved"))
+    verdict = verify(Path(outcome.kept), Options())
+    assert (verdict.status, verdict.spec) == ("accepted", "membership and striping")
+    assert [action for action in verdict.never_taken if "Shard" in action or "Stripe" in action] == []
