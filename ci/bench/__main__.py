@@ -13,6 +13,7 @@ BENCHMARKS = (
     "iam",
     "catalog",
     "encryption",
+    "erasure",
     "grpc_and_spans",
     "simulator",
     "guided",
