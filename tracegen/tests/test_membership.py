@@ -44,7 +44,7 @@ def test_real_nodes_are_replaced_beside_partitions(backend: str, tmp_path: Path)
     assert report.problems == []
     assert any(b'"event":"Copy"' in file.read_bytes() for file in places.traces.glob("n4.*"))
     checked = asyncio.run(verify(places, "--jvms=1"))
-    assert not checked.verdict.refused, checked.text
+    assert checked.verdict.status == "accepted", checked.text
 
 
 @pytest.mark.deep

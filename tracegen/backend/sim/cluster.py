@@ -322,7 +322,8 @@ class SimCluster:
         return SimConnection(self, node)
 
     async def start_node(self, node: str) -> None:
-        await self._nodes[node].start()
+        one = self._nodes[node]
+        await (one.start() if self.operators.shape.changes == "none" else self.operators.start_node(one))
 
     async def kill(self, node: str) -> int:
         self._ends_ms.append((node, self._now_ms()))

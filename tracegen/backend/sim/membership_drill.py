@@ -7,8 +7,10 @@ dropped what has moved. There are two more steps, for runs in which no part is c
     find parts              all replicas, whichever they are by now, must have those
 """
 
+import asyncio
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
+from typing import Final
 
 import msgspec
 
@@ -17,8 +19,11 @@ from impl.node.moving.changes import MembershipChange, PaceChange
 from impl.protocol.membership import Membership
 from impl.storage.uses import Part
 from tracegen.backend.sim.node import SimNode
+from tracegen.errors import StruckAgain
 from tracegen.scenario import ClusterShape
 from tracegen.systems.amberio.drills.operators import Operators, Request, Topic
+
+OUT_AFTER_S: Final = 2.0
 
 
 class MembershipDrill(Operators):
@@ -43,6 +48,15 @@ class MembershipDrill(Operators):
         found = await super().end()
         late, self.late = self.late, []  # a finding here, not an excuse
         return found or late or self._left_behind
+
+    async def start_node(self, node: SimNode) -> None:
+        """Wait until the node serves, or is out: on an empty disk, it then starts only once it is added again."""
+        starting = asyncio.create_task(node.start())
+        while not (await asyncio.wait([starting], timeout=OUT_AFTER_S))[0]:
+            if any(each.inside() for each in self._nodes) and node.name not in self._latest().serving:
+                starting.add_done_callback(_unless_struck_again)
+                return
+        starting.result()
 
     async def send(self, topic: Topic, request: Request) -> bool:
         node = self.chance.choice(self._nodes)
@@ -85,8 +99,15 @@ class MembershipDrill(Operators):
         latest = self._latest()
         for node in self._nodes:
             if (inside := node.inside()) is None:
+                yield f"{node.name} has not started"
                 continue
             if inside.running.node.membership() != latest:
                 yield f"{node.name} is not in epoch {latest.epoch}"
             foreign = (row.path for row in inside.rows if node.name not in latest.groups[row.slot].nodes)
             yield from (f"{node.name} still has {path}, which has moved" for path in foreign)
+
+
+def _unless_struck_again(starting: asyncio.Task[None]) -> None:
+    """Raise the error of a start, which the loop reports."""
+    with suppress(StruckAgain, asyncio.CancelledError):
+        starting.result()
