@@ -314,10 +314,11 @@ class SimDisk:
 
     def move(self, file: Path, to: Path) -> None:
         self._check()
-        found = self._files.pop(str(file), None)
-        if found is None:
+        names = [str(file)] if str(file) in self._files else [f"{file}/{name}" for name in self.names(file)]
+        if not names:
             raise FileNotFoundError(errno.ENOENT, "no such file", str(file))
-        self._files[str(to)] = found
+        for name in names:
+            self._files[f"{to}{name.removeprefix(str(file))}"] = self._files.pop(name)
 
     def names(self, directory: Path) -> list[str]:
         self._check()
