@@ -329,12 +329,46 @@ class Register(msgspec.Struct, frozen=True, array_like=True, gc=False):
 VIRGIN: Final = Register()
 
 
+class Summary(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """What a list shows of an object: an encoded `Head`, of which the other fields are not decoded."""
+
+    generation: int
+    deleted: bool
+    etag: str | None
+    size_bytes: int
+    content_type: msgspec.Raw
+    updated_at_ms: int
+    body: msgspec.Raw
+    parts: msgspec.Raw
+    recent: msgspec.Raw
+    attributes: Attributes = ()
+    version: int = NULL_VERSION
+
+    @property
+    def version_ids(self) -> tuple[int, ...]:
+        """As of a head that was listed without its older versions."""
+        return (self.version,)
+
+
+class Packed(msgspec.Struct, frozen=True, array_like=True):
+    """A page of what registers have accepted, not yet decoded (impl/storage/packed.py).
+
+    `ballots` is a JSON array of paths and their ballots, so equal bytes mean equal ballots; `end` is the last path. If
+    heads were asked for, `heads` is their array in MessagePack, and `paths` has the paths.
+    """
+
+    ballots: bytes
+    end: str
+    heads: bytes = b""
+    paths: list[str] = []
+
+
 class Rows(msgspec.Struct, frozen=True, array_like=True):
     """A node's registers in a range, without bodies, in byte order of paths; `has_more` if the range goes on.
 
     `deletions` has the ballots of deletions that are not known to be on a write quorum, which is all that a list needs.
     `as_of` has the last traced commit that the answer includes, by disk; it is empty if rotten rows may be left out.
-    `event` is the trace event of the answer, "" if there is none.
+    `event` is the trace event of the answer, "" if there is none. `packed` stands for `registers`, if asked for.
     """
 
     registers: list[tuple[str, Register]]
@@ -342,10 +376,13 @@ class Rows(msgspec.Struct, frozen=True, array_like=True):
     deletions: list[tuple[str, Ballot]] = []
     as_of: tuple[tuple[int, int], ...] = ()
     event: str = ""
+    packed: Packed | None = None
 
     @property
     def end(self) -> str:
         """The last path in the result; "" if it is empty."""
+        if self.packed is not None:
+            return self.packed.end
         return max((rows[-1][0] for rows in (self.registers, self.deletions) if rows), default="")
 
 

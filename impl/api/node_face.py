@@ -14,6 +14,7 @@ from impl.model import (
     ReplicaSet,
     SetAside,
     Stored,
+    Summary,
 )
 from impl.protocol.change import Condition
 from impl.protocol.events import Outcome
@@ -61,6 +62,15 @@ class Listing(Protocol):
 
     @property
     def items(self) -> Sequence[tuple[str, Head]]: ...
+    @property
+    def next_after(self) -> str | None: ...
+
+
+class Objects(Protocol):
+    """A `Listing` of objects, of which there may be only what lists show."""
+
+    @property
+    def items(self) -> Sequence[tuple[str, Head | Summary]]: ...
     @property
     def next_after(self) -> str | None: ...
 
@@ -193,6 +203,7 @@ class ObjectNode(Node, Restorer, Protocol):
     def quorum_time(self) -> QuorumTime: ...
 
     def is_logged(self, path: str) -> bool: ...
+    async def list_objects(self, prefix: str, limit: int, after: str | None) -> Objects: ...
     def check_room(self, path: str) -> None: ...
     async def store(self, path: str, body: BodySource, inline_bytes_max: int = INLINE_BODY_BYTES_MAX) -> Stored: ...
     async def write(

@@ -76,7 +76,7 @@ class Scan(msgspec.Struct, frozen=True, array_like=True):
 
     `with_older` includes older versions. Without `with_tombstones`, deletions that are known to be on a write quorum
     are left out, and of the others only the ballots are returned. Without `with_heads`, ballots are enough for objects,
-    too.
+    too. With `may_pack`, which is for a scan without older versions and tombstones, the rows may be packed.
     """
 
     prefix: str
@@ -85,6 +85,7 @@ class Scan(msgspec.Struct, frozen=True, array_like=True):
     with_older: bool
     with_tombstones: bool = True
     with_heads: bool = True
+    may_pack: bool = False
 
 
 class At(msgspec.Struct, frozen=True, array_like=True):

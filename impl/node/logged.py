@@ -12,7 +12,7 @@ from impl.logtier.viewpoint import VIEWPOINT, Viewpoint
 from impl.model import INLINE_BODY_BYTES_MAX, Head, Stored
 from impl.node.node import LIST_LIMIT_MAX, Node, Written
 from impl.node.request import locks
-from impl.node.request.lister import Listing
+from impl.node.request.lister import Listing, Objects
 from impl.node.request.uploads import BodySource
 from impl.protocol.change import Change, resolved
 
@@ -73,6 +73,12 @@ class LoggedNode(Node):
         items = [item for item in registers.items if not self.is_logged(item[0])] + logged.items
         items = sorted((item for item in items if end is None or item[0] <= end), key=lambda item: item[0])
         return Listing(items[:limit], items[limit - 1][0] if len(items) > limit else end)
+
+    async def list_objects(self, prefix: str, limit: int, after: str | None) -> Objects:
+        if names_a_bucket(prefix) and not self.is_logged(prefix):
+            return await super().list_objects(prefix, limit, after)
+        page = await self.list(prefix, limit, after, include_deleted=False)
+        return Objects(page.items, page.next_after)
 
     async def _list_log(
         self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool

@@ -23,7 +23,7 @@ from impl.node.archiving.tiering import Lag, Tiering
 from impl.node.load import Load
 from impl.node.request import locks
 from impl.node.request.coordinator import Coordinator
-from impl.node.request.lister import Lister, Listing
+from impl.node.request.lister import Lister, Listing, Objects
 from impl.node.request.read_leases import ReadLeases
 from impl.node.request.reader import Reader
 from impl.node.request.uploads import BodySource, Uploads, inline, unless_replaced
@@ -355,10 +355,21 @@ class Node:
         self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool = False
     ) -> Listing:
         """A page of paths with their heads, in the order of their UTF-8 bytes; see Lister.page for `with_older`."""
-        if not 1 <= limit <= LIST_LIMIT_MAX:
-            raise InvalidArgument(f"limit is {limit}; use 1 to {LIST_LIMIT_MAX}")
+        _check_limit(limit)
         with self.load:
             page = await self._lister.page(prefix, limit, after, include_deleted, with_older)
+        self._trace_list(prefix, after, page)
+        return page
+
+    async def list_objects(self, prefix: str, limit: int, after: str | None) -> Objects:
+        """As `list` without deleted paths, but of each head there may be only what S3's lists show."""
+        _check_limit(limit)
+        with self.load:
+            page = await self._lister.objects(prefix, limit, after)
+        self._trace_list(prefix, after, page)
+        return page
+
+    def _trace_list(self, prefix: str, after: str | None, page: Listing | Objects) -> None:
         if self._tracer.enabled and not prefix.startswith(SYSTEM_START):
             items = tuple(
                 events.Item(path, head.generation, head.etag, head.deleted, head.version_ids)
@@ -367,7 +378,6 @@ class Node:
             self._tracer.emit(
                 events.List(cause=page.scans, prefix=prefix, after=after, next_after=page.next_after, items=items)
             )
-        return page
 
     async def _change(self, path: str, change: Change) -> Written:
         if self._tiering is not None:
@@ -422,3 +432,8 @@ class _Pieces:
             if piece:
                 return bytes(piece)
         return b""
+
+
+def _check_limit(limit: int) -> None:
+    if not 1 <= limit <= LIST_LIMIT_MAX:
+        raise InvalidArgument(f"limit is {limit}; use 1 to {LIST_LIMIT_MAX}")

@@ -311,6 +311,10 @@ class Disks(Collector):
         )
         return merged(pages, limit)
 
+    async def scan_objects(self, prefix: str, after: str | None, limit: int, *, with_heads: bool) -> Rows:
+        """Never packed, as the rows of the disks are merged."""
+        return await self.scan(prefix, after, limit, with_tombstones=False, with_heads=with_heads)
+
     async def at(self, paths: Sequence[str]) -> Rows:
         """The registers of these paths, each from the disk that keeps it."""
         by_store: dict[RegisterStore, list[str]] = {}

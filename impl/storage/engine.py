@@ -98,7 +98,8 @@ class DiskState(msgspec.Struct, frozen=True):
 class Scan(msgspec.Struct, frozen=True):
     """The arguments of `face.Lists.scan`, and what bounds its answer.
 
-    The answer ends early when its encoded heads reach `bytes_max`. With `may_skip`, rotten rows are left out.
+    The answer ends early when its encoded heads reach `bytes_max`. With `may_skip`, rotten rows are left out. With
+    `may_pack`, a page that has only objects may be `Rows.packed`.
     """
 
     prefix: str
@@ -109,6 +110,7 @@ class Scan(msgspec.Struct, frozen=True):
     with_heads: bool
     bytes_max: int
     may_skip: bool
+    may_pack: bool = False
 
 
 class Loaded(msgspec.Struct, frozen=True, gc=False):

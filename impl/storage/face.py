@@ -99,6 +99,10 @@ class Lists(Protocol):
         """
         ...
 
+    async def scan_objects(self, prefix: str, after: str | None, limit: int, *, with_heads: bool) -> Rows:
+        """A `scan` without older versions and tombstones, whose rows may be packed."""
+        ...
+
     async def at(self, paths: Sequence[str]) -> Rows:
         """The registers of those paths that have one, without bodies; for tombstones only the ballots."""
         ...

@@ -42,9 +42,14 @@ class Queries(OpenedDisk):
         with_tombstones: bool = True,
         with_heads: bool = True,
     ) -> Rows:
-        scan = Scan(
-            prefix, after, limit, with_older, with_tombstones, with_heads, self.scan_bytes_max, self.is_only_copy
-        )
+        limits = self.scan_bytes_max, self.is_only_copy
+        return await self._scan(Scan(prefix, after, limit, with_older, with_tombstones, with_heads, *limits))
+
+    async def scan_objects(self, prefix: str, after: str | None, limit: int, *, with_heads: bool) -> Rows:
+        limits = self.scan_bytes_max, self.is_only_copy
+        return await self._scan(Scan(prefix, after, limit, False, False, with_heads, *limits, may_pack=True))
+
+    async def _scan(self, scan: Scan) -> Rows:
         rows, last = await self._ask_reader(lambda view: view.scan(scan))
         return rows if scan.may_skip else msgspec.structs.replace(rows, as_of=((self.disk, last),))
 

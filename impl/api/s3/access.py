@@ -210,7 +210,7 @@ def checked_view(node: ObjectNode, deferred: Sequence[Deferred]) -> ObjectNode:
 
 
 class _CheckedView:
-    """Passes everything to the node except `head` and `list`."""
+    """Passes everything to the node except `head` and the lists."""
 
     def __init__(self, node: ObjectNode, deferred: Sequence[Deferred]) -> None:
         self._node = node
@@ -228,3 +228,5 @@ class _CheckedView:
 
     async def list(self, *_: object) -> Listing:
         raise AccessDenied()
+
+    list_objects = list

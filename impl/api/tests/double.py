@@ -259,6 +259,9 @@ class NodeDouble:
         finally:
             self.bodies_closed += 1
 
+    async def list_objects(self, prefix: str, limit: int, after: str | None) -> Listing:
+        return await self.list(prefix, limit, after, False)
+
     async def list(
         self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool = False
     ) -> Listing:

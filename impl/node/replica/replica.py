@@ -25,6 +25,7 @@ from impl.protocol.tombstones import may_have_accepted
 from impl.storage.digests import digest_of
 from impl.storage.face import Lists, ReplicaState
 from impl.storage.listing import without_body
+from impl.storage.packed import decode_ballots
 from impl.storage.steps import Committed
 from impl.trace import Tracer
 
@@ -210,13 +211,20 @@ def refuse_if_behind(store: Lists) -> None:
 async def answer_scan(store: Lists, tracer: Tracer, scan: wire.Scan) -> Rows:
     """This node's part of a list, for itself or another node; raises NotReady (spec/tla/Lists.tla, Show)."""
     refuse_if_behind(store)
-    rows = await store.scan(scan.prefix, scan.after, scan.limit, scan.with_older, scan.with_tombstones, scan.with_heads)
+    if scan.may_pack:
+        rows = await store.scan_objects(scan.prefix, scan.after, scan.limit, with_heads=scan.with_heads)
+    else:
+        rows = await store.scan(
+            scan.prefix, scan.after, scan.limit, scan.with_older, scan.with_tombstones, scan.with_heads
+        )
     if tracer.enabled and rows.as_of:
         shown = [
             (path, found.accepted)
             for path, found in rows.registers
             if found.accepted.node and not (scan.with_tombstones and found.is_tombstone)
         ]
+        if rows.packed is not None:
+            shown = [row for row in decode_ballots(rows.packed.ballots) if row[1].node]
         event = tracer.emit(
             events.Scan(
                 prefix=scan.prefix,

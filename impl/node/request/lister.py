@@ -5,6 +5,7 @@ shows every write acknowledged before it began. A page is traced as it was answe
 
 A node that holds every slot reads the heads from its own disk, and asks the others only for ballots: one ballot has one
 head. A digest of the page would be shorter, but one concurrent write would spoil it for all paths.
+Instead, the ballots stay packed as the engine read them, and are decoded only if their bytes differ (`objects`).
 
 A bucket may have many more deleted paths than objects. An index skips deletions that are known to be on a write quorum
 (`deletions.py`). Of other deletions, replicas report only the ballots, and one that a quorum reports alike is chosen.
@@ -15,7 +16,7 @@ reports a path, nothing but a deletion can have been chosen: some node that answ
 import asyncio
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from itertools import chain
 from typing import Final
 
@@ -24,13 +25,14 @@ import msgspec
 from impl.cluster import wire
 from impl.cluster.peers import Peers
 from impl.errors import AmberioError, NoQuorum
-from impl.model import SYSTEM_START, Ballot, Head, Register, ReplicaSet, Rows, present
+from impl.model import SYSTEM_START, Ballot, Head, Register, ReplicaSet, Rows, Summary, present
 from impl.node.limits import Timing
 from impl.node.replica.replica import answer_scan, refuse_if_behind
 from impl.node.request.reader import Reader
 from impl.node.topology import Topology
 from impl.protocol.messages import State
 from impl.protocol.proposer import read_tally
+from impl.storage import packed
 from impl.storage.face import Lists
 from impl.trace import Tracer
 
@@ -53,6 +55,21 @@ class Listing(msgspec.Struct, frozen=True):
     items: list[tuple[str, Head]]
     next_after: str | None
     scans: tuple[str, ...] = ()
+
+
+class Objects(msgspec.Struct, frozen=True):
+    """A `Listing` of objects, of which there may be only what lists show."""
+
+    items: Sequence[tuple[str, Head | Summary]]
+    next_after: str | None
+    scans: tuple[str, ...] = ()
+
+
+class _Page(msgspec.Struct, frozen=True):
+    """What a node has answered to a scan."""
+
+    scan: wire.Scan
+    rows: Rows
 
 
 class _Answer(msgspec.Struct, frozen=True):
@@ -119,13 +136,41 @@ class Lister:
         System paths are included only if the prefix asks for them. `with_older` includes the older versions of each
         head, and every path that has versions. That can make a page large, so use a small limit then.
         """
+        return await self._merge(wire.Scan(prefix, after, limit + 1, with_older, include_deleted))
+
+    async def objects(self, prefix: str, limit: int, after: str | None) -> Objects:
+        """As `page` without deleted paths and older versions, and faster where all answers have the same ballots."""
+        may_pack = self._holds_all and bool(prefix)  # else the answers have other slots, or system paths
+        scan = wire.Scan(prefix, after, limit + 1, False, with_tombstones=False, may_pack=may_pack)
+        epoch = self._reply_epoch
+        pages = await self._scan(scan)
+        items = self._packed_alike(pages) if epoch == self._reply_epoch else None
+        if items is None:
+            page = await self._merge(msgspec.structs.replace(scan, may_pack=False), (epoch, pages))
+            return Objects(page.items, page.next_after, page.scans)
+        scans = tuple(page.rows.event for page in pages.values() if page.rows.event)
+        return Objects(items[:limit], items[limit - 1][0] if len(items) > limit else None, scans)
+
+    def _packed_alike(self, pages: dict[str, _Page]) -> list[tuple[str, Summary]] | None:
+        """This node's objects, if all answers are packed, and have the same ballots (spec: MayList)."""
+        own = pages[self._node_id].rows.packed if self._node_id in pages else None
+        if own is None or len(pages) < self._quorum or not pages.keys() <= self._has_only_own:
+            return None
+        others = (page.rows.packed for page in pages.values())
+        return packed.objects(own) if all(each and each.ballots == own.ballots for each in others) else None
+
+    async def _merge(self, scan: wire.Scan, first: tuple[int, dict[str, _Page]] | None = None) -> Listing:
+        """A page of one path less than the scan asks for. `first` has answers to it, and their reply epoch."""
+        prefix, after, limit = scan.prefix, scan.after, scan.limit - 1
+        with_older, include_deleted = scan.with_older, scan.with_tombstones
         with_system = prefix.startswith(SYSTEM_START)
         items: list[tuple[str, Head]] = []
         scans: tuple[str, ...] = ()
         scan_limit = limit + 1
         while True:
-            epoch = self._reply_epoch
-            answers = await self._scan(wire.Scan(prefix, after, scan_limit, with_older, include_deleted))
+            scan = msgspec.structs.replace(scan, after=after, limit=scan_limit)
+            epoch, pages = first or (self._reply_epoch, await self._scan(scan))
+            answers, first = {node: self._answer(node, page) for node, page in pages.items()}, None
             merged = tuple(answer.event for answer in answers.values() if answer.event)
             scan_limit = max(scan_limit, min(4 * scan_limit, SCAN_LIMIT_MAX))
             horizon = min((answer.until for answer in answers.values() if answer.until is not None), default=None)
@@ -157,7 +202,7 @@ class Lister:
         rows = await self._store.scan(prefix, None, 1, with_tombstones=False)
         return bool(rows.registers)
 
-    async def _scan(self, scan: wire.Scan) -> dict[str, _Answer]:
+    async def _scan(self, scan: wire.Scan) -> dict[str, _Page]:
         """The rows of enough nodes to include both quorums of every slot."""
         brief = msgspec.structs.replace(scan, with_heads=scan.with_tombstones or not self._holds_all)
         own = asyncio.create_task(self._scan_at(self._node_id, scan))
@@ -165,7 +210,7 @@ class Lister:
             own,
             *(asyncio.create_task(self._scan_at(node, brief)) for node in self._nodes if node != self._node_id),
         ]
-        answers: dict[str, _Answer] = {}
+        answers: dict[str, _Page] = {}
         reasons: list[str] = []
         try:
             for finished in asyncio.as_completed(scans):
@@ -181,13 +226,13 @@ class Lister:
                 task.cancel()
         raise NoQuorum(f"only {', '.join(answers) or 'none'} of the nodes answered the list: {'; '.join(reasons)}")
 
-    async def _late(self, own: asyncio.Task[tuple[str, _Answer | AmberioError]]) -> dict[str, _Answer]:
+    async def _late(self, own: asyncio.Task[tuple[str, _Page | AmberioError]]) -> dict[str, _Page]:
         """This node's own answer, unless its disk fails or hangs. Then the others are asked for their heads."""
         await asyncio.wait((own,), timeout=OWN_DISK_S)
         answer = own.result()[1] if own.done() else None
-        return {self._node_id: answer} if isinstance(answer, _Answer) else {}
+        return {self._node_id: answer} if isinstance(answer, _Page) else {}
 
-    async def _scan_at(self, node: str, scan: wire.Scan) -> tuple[str, _Answer | AmberioError]:
+    async def _scan_at(self, node: str, scan: wire.Scan) -> tuple[str, _Page | AmberioError]:
         try:
             if node == self._node_id:
                 rows = await answer_scan(self._store, self._tracer, scan)
@@ -195,12 +240,16 @@ class Lister:
                 rows = await self._peers.scan(node, scan, self._timing.step_s)
         except AmberioError as error:
             return node, error
+        return node, _Page(scan, rows)
+
+    def _answer(self, node: str, page: _Page) -> _Answer:
+        scan, rows = page.scan, packed.unpacked(page.rows)
         until = rows.end.encode() if rows.has_more else None
         if node not in self._has_only_own:
             rows = self._held_by(node, rows)
         ballots = {path: register.accepted for path, register in rows.registers}
         registers = dict(rows.registers) if scan.with_heads else {}
-        return node, _Answer(registers, rows.deletions, until, scan.with_tombstones, rows.event, ballots)
+        return _Answer(registers, rows.deletions, until, scan.with_tombstones, rows.event, ballots)
 
     def _held_by(self, node: str, rows: Rows) -> Rows:
         """The rows without those of slots that have moved away from the node."""
@@ -208,7 +257,7 @@ class Lister:
         deletions = [row for row in rows.deletions if node in self._locate(row[0])[1].nodes]
         return msgspec.structs.replace(rows, registers=registers, deletions=deletions)
 
-    def _suffices(self, answers: dict[str, _Answer]) -> bool:
+    def _suffices(self, answers: dict[str, _Page]) -> bool:
         """Has a quorum of every replica set answered? Many nodes may be missing, if they share none: a whole rack."""
         return all(group.is_quorum(answers) for group in self._replica_sets)
 

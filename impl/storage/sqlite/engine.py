@@ -45,7 +45,7 @@ class SqliteView:
         with self.connection:  # one snapshot for both
             rows = scans.scan(
                 self.connection, scan.prefix, scan.after, scan.limit,
-                scan.with_older, scan.with_tombstones, scan.bytes_max, scan.may_skip, scan.with_heads,
+                scan.with_older, scan.with_tombstones, scan.bytes_max, scan.may_skip, scan.with_heads, scan.may_pack,
             )  # fmt: skip
             last = database.last_event(self.connection)
         return rows, last

@@ -1,4 +1,4 @@
-"""Reads a page of objects for a list in bulk: SQLite joins its rows into one, and msgspec decodes that in one call.
+"""Reads a page of objects for a list in bulk: SQLite joins its rows into one, which stays packed (`model.Packed`).
 
 Row by row, Python spends ten times as long, and hands the interpreter's lock back and forth for each. Whatever is
 unusual (a rotten row, a very long head) is left to that way, in `scans.py`. Blocking; for threads only.
@@ -13,7 +13,8 @@ import apsw
 import msgspec
 import xxhash
 
-from impl.model import Ballot, Head, Register
+from impl.model import Ballot, Packed
+from impl.storage.packed import decode_ballots
 
 HEAD_BYTES_MAX: Final = 8 * 1024
 """A page with a longer head is not read in bulk. This bounds the memory of a page."""
@@ -22,17 +23,16 @@ _BALLOTS: Final = (
     "CAST('[' || coalesce(group_concat(concat("
     "'[', json_quote(CAST(path AS TEXT)), ',[', accepted_round, ',\"', accepted_node, '\"]]')), '') || ']' AS BLOB)"
 )
+_NOTHING_ACCEPTED: Final = b'""]'
 _ARRAY: Final = struct.Struct("!BI")
 _ARRAY_32: Final = 0xDD
 """How MessagePack begins a long array; 0xC0 is its nil."""
 
 _encode = msgspec.msgpack.Encoder().encode
-_decode_ballots = msgspec.json.Decoder(list[tuple[str, Ballot]]).decode
-_decode_heads = msgspec.msgpack.Decoder(list[Head | None]).decode
 _split = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
 
-Entries = list[tuple[str, Register]]
-"""Paths in order. Of each register, there is only what it has accepted."""
+Entries = tuple[Packed, int]
+"""A page, and the number of its paths."""
 
 
 def with_heads(connection: apsw.Connection, rows: str, arguments: Sequence[str | bytes | int]) -> Entries | None:
@@ -44,16 +44,17 @@ def with_heads(connection: apsw.Connection, rows: str, arguments: Sequence[str |
         arguments,
     )
     accepted = _accepted(ballots)
-    if not accepted:
-        return None if accepted is None else []
+    if accepted is None:
+        return None
     heads = _ARRAY.pack(_ARRAY_32, len(accepted)) + (heads or b"")
     try:
         covered = map(add, map(_encode, accepted), _split(heads))  # as rows.entry_checksum, without Python's loop
     except msgspec.DecodeError:
         return None
-    if b"".join(map(xxhash.xxh3_64_digest, covered)) != checksums:
+    if b"".join(map(xxhash.xxh3_64_digest, covered)) != (checksums or b""):
         return None
-    return [(path, Register(at, at, head)) for (path, at), head in zip(accepted, _decode_heads(heads), strict=True)]
+    paths = [path for path, _ in accepted]
+    return (Packed(ballots, paths[-1] if paths else "", heads, paths), len(paths)) if paths == sorted(paths) else None
 
 
 def without_heads(connection: apsw.Connection, rows: str, arguments: Sequence[str | bytes | int]) -> Entries | None:
@@ -61,15 +62,16 @@ def without_heads(connection: apsw.Connection, rows: str, arguments: Sequence[st
     ((ballots,),) = connection.execute(
         f"SELECT {_BALLOTS} FROM (SELECT path, accepted_round, accepted_node {rows})", arguments
     )
-    if b'""]' in ballots:  # nothing is accepted, or the register is lost: only its row says which
+    if _NOTHING_ACCEPTED in ballots:  # or the register is lost: only its row says which
         return with_heads(connection, rows, arguments)
     accepted = _accepted(ballots)
-    return None if accepted is None else [(path, Register(at, at)) for path, at in accepted]
+    if accepted is None or accepted != sorted(accepted):  # SQLite keeps the order, but does not promise to
+        return None
+    return Packed(ballots, accepted[-1][0] if accepted else ""), len(accepted)
 
 
 def _accepted(ballots: bytes) -> list[tuple[str, Ballot]] | None:
     try:
-        accepted = _decode_ballots(ballots)
+        return decode_ballots(ballots)
     except (msgspec.DecodeError, UnicodeDecodeError):
         return None
-    return accepted if accepted == sorted(accepted) else None  # SQLite keeps the order, but does not promise to

@@ -11,6 +11,7 @@ import apsw
 import msgspec
 
 from impl.model import Ballot, Register, Rows
+from impl.storage import packed
 from impl.storage.engine import RottenRow, RottenRows
 from impl.storage.listing import (
     DELETIONS_MAX,
@@ -48,13 +49,14 @@ def scan(
     bytes_max: int = SCAN_BYTES_MAX,
     may_skip: bool = False,
     with_heads: bool = True,
+    may_pack: bool = False,
 ) -> Rows:
     """Registers without bodies whose path starts with `prefix` and follows `after`, in byte order of paths.
 
     The result ends early when its heads reach `bytes_max`. Older versions are included if `with_older`. Without
     `with_tombstones`, deletions are skipped, or listed in `Rows.deletions`; but with `with_older`, paths whose current
     version is a delete marker are included like any other. Of these registers, only the accepted ballot and head are
-    certain to be there, and without `with_heads` only the ballot.
+    certain to be there, and without `with_heads` only the ballot. With `may_pack`, see `engine.Scan`.
 
     Raises RottenRows, as a page without a register states that there is none; unless `may_skip`.
     """
@@ -63,7 +65,13 @@ def scan(
     if with_tombstones:
         return _rows(connection, bounds)
     with connection:  # one snapshot for all queries
-        pages = [_objects(connection, bounds, with_heads)]
+        objects = _objects(connection, bounds, with_heads)
+        if objects.packed is not None:
+            until = objects.end if objects.has_more else None
+            if may_pack and not _deletions(connection, bounds, until, "> 0").deletions:
+                return objects
+            objects = Rows(packed.registers(objects.packed, with_older=with_older), objects.has_more)
+        pages = [objects]
         if with_older:
             markers = f"deletion IN ({MARKER}, {AGREED[MARKER]})"
             pages.append(_rows(connection, bounds, "INDEXED BY markers", markers))
@@ -81,9 +89,8 @@ def _objects(connection: apsw.Connection, bounds: _Bounds, with_heads: bool) -> 
     found = read(connection, rows, (*bounds.arguments, bounds.limit)) if fits else None
     if found is None:
         return _rows(connection, bounds, "INDEXED BY objects", "deletion = 0")
-    if not bounds.with_older and any(register.head and register.head.older for _, register in found):
-        found = [(path, without_older(register)) for path, register in found]
-    return Rows(found, len(found) >= bounds.limit)
+    page, count = found
+    return Rows([], count >= bounds.limit, packed=page if count else None)
 
 
 def _rows(connection: apsw.Connection, bounds: _Bounds, index: str = "", only: str = "TRUE") -> Rows:

@@ -22,6 +22,7 @@ from impl.model import (
 from impl.storage.engine import Batch, DiskState, Engine, Loaded, Put, Scan, View
 from impl.storage.listing import MARKER, SCAN_BYTES_MAX, TOMBSTONE, deletion_of, without_body, without_older
 from impl.storage.membership import Disk
+from impl.storage.packed import unpacked
 from impl.storage.tests.rig import head
 
 PATHS: Final = ("/u/x", "a", "a.rec", "a.rec/b", "a/", "a/../b", "a/b", "b" * 300, "é%2F\n", "\U0001f600")
@@ -82,7 +83,8 @@ def batches(draw: st.DrawFn) -> Batch:
 def _scans() -> list[Scan]:
     ranges = (("", None, 99), ("", "a", 2), ("a", "a", 99), ("a/", "", 1), ("a", None, 3), ("é", "\U0001f600", 9))
     ways = ((False, True, True), (True, True, True), (False, False, True), (True, False, True), (False, False, False))
-    return [Scan(*span, *way, SCAN_BYTES_MAX, False) for span, way in product(ranges, ways)]
+    scans = [Scan(*span, *way, SCAN_BYTES_MAX, False) for span, way in product(ranges, ways)]
+    return scans + [_replace(scan, may_pack=True) for scan in scans if not (scan.with_older or scan.with_tombstones)]
 
 
 SCANS: Final = _scans()
@@ -114,7 +116,7 @@ def answers(engine: Engine, view: View) -> Answers:
         found["archive", page] = view.unsettled(*page), view.set_aside(*page)
     for scan in SCANS:
         listed, last = view.scan(scan)
-        found[scan] = _certain(listed, scan), last
+        found[scan] = _certain(unpacked(listed) if scan.may_pack else listed, scan), last
     return found
 
 

@@ -12,7 +12,7 @@ from impl.api.s3.call import Call, object_path, owner_of, xml_answer
 from impl.api.s3.wire import metadata, shapes, xml
 from impl.api.s3.wire.errors import InvalidArgument
 from impl.api.versions import spelled
-from impl.model import Head, Version
+from impl.model import Head, Summary, Version
 
 Versions = Sequence[tuple[str, "Listed"]]
 VERSION_PATHS_MAX: Final = 100
@@ -29,7 +29,7 @@ class Listed(msgspec.Struct, frozen=True):
 class HeadPage(msgspec.Struct, frozen=True):
     """A page of a bucket's keys."""
 
-    items: list[tuple[str, Head]]
+    items: list[tuple[str, Head | Summary]]
     next_after: str | None
 
 
@@ -144,13 +144,14 @@ class Lists:
             )
         )
 
-    def _source(self, bucket: str) -> listing.Source[Head]:
+    def _source(self, bucket: str) -> listing.Source[Head | Summary]:
         start = object_path(bucket, "")
+        skipped = len(start)
 
         async def source(prefix: str, after: str | None, limit: int) -> HeadPage:
-            page = await self._node.list(start + prefix, limit, None if after is None else start + after, False)
-            items = [(path[len(start) :], head) for path, head in page.items]
-            return HeadPage(items, None if page.next_after is None else page.next_after[len(start) :])
+            page = await self._node.list_objects(start + prefix, limit, None if after is None else start + after)
+            items = [(path[skipped:], head) for path, head in page.items]
+            return HeadPage(items, None if page.next_after is None else page.next_after[skipped:])
 
         return source
 
@@ -167,11 +168,11 @@ class Lists:
         return source
 
 
-def _entries(items: Sequence[tuple[str, Head]], who: shapes.Owner | None) -> list[shapes.ObjectEntry]:
+def _entries(items: Sequence[tuple[str, Head | Summary]], who: shapes.Owner | None) -> list[shapes.ObjectEntry]:
     return [_entry(key, head, who) for key, head in items]
 
 
-def _entry(key: str, head: Head, who: shapes.Owner | None) -> shapes.ObjectEntry:
+def _entry(key: str, head: Head | Summary, who: shapes.Owner | None) -> shapes.ObjectEntry:
     storage_class, algorithm, checksum_type = metadata.as_listed(head.attributes)
     return shapes.ObjectEntry(
         key,

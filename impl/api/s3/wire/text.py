@@ -1,8 +1,10 @@
 """Formats text and times for S3's XML."""
 
 import re
+from collections.abc import Iterable
 from datetime import UTC, datetime
 from functools import lru_cache
+from itertools import repeat
 from typing import Final
 from xml.sax.saxutils import escape
 
@@ -34,7 +36,13 @@ def xml_text(text: str) -> str:
 
 def iso_time(at_ms: int) -> str:
     """Milliseconds since the epoch as `2009-10-12T17:50:30.000Z`."""
-    return _day(at_ms // _DAY_MS) + _MINUTES[at_ms // 60_000 % 1440] + _SECONDS[at_ms // 1000 % 60] + _MS[at_ms % 1000]
+    return iso_times((at_ms,))[0]
+
+
+def iso_times(times_ms: Iterable[int]) -> list[str]:
+    """`iso_time` of each."""
+    days = map(divmod, times_ms, repeat(_DAY_MS))
+    return [f"{_day(day)}{_MINUTES[ms // 60_000]}{_SECONDS[ms // 1000 % 60]}{_MS[ms % 1000]}" for day, ms in days]
 
 
 @lru_cache(maxsize=4096)

@@ -39,7 +39,7 @@ from impl.api.s3.wire.shapes import (
     VersionEntry,
     VersioningStatus,
 )
-from impl.api.s3.wire.text import PLAIN, iso_time, xml_text
+from impl.api.s3.wire.text import PLAIN, iso_time, iso_times, xml_text
 
 NAMESPACE: Final = "http://s3.amazonaws.com/doc/2006-03-01/"
 CONTENT_TYPE: Final = "application/xml"
@@ -266,7 +266,7 @@ def access_control_policy(owner: Owner, acl: Acl) -> bytes:
 def document_of(root: str, *inner: str, namespace: str | None = NAMESPACE) -> bytes:
     """A document whose root has this content, which is escaped already."""
     declared = f' xmlns="{namespace}"' if namespace else ""
-    return f'<?xml version="1.0" encoding="UTF-8"?>\n<{root}{declared}>{"".join(inner)}</{root}>'.encode()
+    return "".join((f'<?xml version="1.0" encoding="UTF-8"?>\n<{root}{declared}>', *inner, f"</{root}>")).encode()
 
 
 def _text(name: str, text: str | None) -> str:
@@ -329,11 +329,12 @@ def _checksum(checksum: Checksum | None) -> str:
 def _objects(entries: Sequence[ObjectEntry], name: _Encode) -> list[str]:
     """A page has a thousand of these, so each costs as few calls as it can."""
     keys, etags = _escaped([entry.key for entry in entries], name), _escaped([entry.etag for entry in entries], str)
+    times = iso_times([entry.modified_at_ms for entry in entries])
     return [
-        f"<Contents><Key>{key}</Key><LastModified>{iso_time(entry.modified_at_ms)}</LastModified>"
+        f"<Contents><Key>{key}</Key><LastModified>{time}</LastModified>"
         f"<ETag>&quot;{etag}&quot;</ETag>{_checksum_kind(entry.checksum_algorithm, entry.checksum_type)}"
         f"<Size>{entry.size_bytes}</Size>{_owner_and_class(entry.owner, entry.storage_class)}</Contents>"
-        for entry, key, etag in zip(entries, keys, etags, strict=True)
+        for entry, key, etag, time in zip(entries, keys, etags, times, strict=True)
     ]
 
 

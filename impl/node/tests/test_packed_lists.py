@@ -1,0 +1,104 @@
+"""A list of objects may skip decoding what replicas answer. It must show what the general merge shows."""
+
+import asyncio
+from contextlib import AsyncExitStack
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import msgspec
+from hypothesis import example, given, settings
+from hypothesis import strategies as st
+
+from impl.cluster.wire import Scan
+from impl.errors import NotReady
+from impl.model import Head, ReplicaSet, Rows, Summary
+from impl.node.limits import Timing
+from impl.node.replica.replica import answer_scan
+from impl.node.request.lister import Lister, Listing, Objects
+from impl.node.tests.rig import seen_by
+from impl.node.tests.test_lister import NODE
+from impl.storage.face import Store
+from impl.storage.tests.engines import ENGINES, scratch, serving, slot
+from impl.storage.tests.rig import accepting, head, preparing
+from impl.storage.tests.test_conformance_pages import deleting
+from impl.trace import NoTrace
+
+STEPS = {"put": accepting, "delete": deleting, "promise": preparing}
+writes = st.tuples(
+    st.sampled_from(("put", "put", "put", *STEPS)),
+    st.sampled_from(("b/1", "b/2", 'b/"\\', "b/é", "c/1")),
+    st.sampled_from(((0, 1), (0, 1), (0, 1), (0, 1), (0,), (1,))),
+)
+
+
+def shown(page: Listing | Objects) -> object:
+    return [(path, each.etag, each.size_bytes, each.version_ids) for path, each in page.items], page.next_after
+
+
+async def lists(stores: list[Store], limit: int, forgets: bool = False) -> tuple[Objects, Listing, int]:
+    """Both kinds of list at the first store's node, and how often the first asked the other; a third node is down."""
+    scans: list[Scan] = []
+
+    async def scan(node: str, scan: Scan, timeout_s: float) -> Rows:
+        if node == "n3":
+            raise NotReady("it is down")
+        scans.append(scan)
+        if forgets and len(scans) == 1:
+            lister.forget_replies()
+        rows = await answer_scan(stores[1], NoTrace(), scan)
+        return msgspec.msgpack.decode(msgspec.msgpack.encode(rows), type=Rows)
+
+    async def read(path: str) -> Head | None:
+        return max([await store.read(path) for store in stores], key=lambda register: register.accepted).head
+
+    peers: Any = SimpleNamespace(
+        scan=scan, at=lambda _, paths, __: stores[1].at(paths), lacking=lambda _, asked, __: stores[1].lacking(asked)
+    )
+    reader: Any = SimpleNamespace(head=read)
+    topology = seen_by(NODE, ReplicaSet((NODE, "n2", "n3"), 2))
+    lister = Lister(topology, stores[0], reader, peers, NoTrace(), timing=Timing())
+    objects = await lister.objects("b/", limit, None)
+    count = len(scans)
+    return objects, await lister.page("b/", limit, None, include_deleted=False), count
+
+
+async def after(
+    steps: list[tuple[str, str, tuple[int, ...]]], limit: int, other: str = "sqlite", forgets: bool = False
+) -> tuple[Objects, Listing, int]:
+    async with AsyncExitStack() as stack:
+        directories: list[Path] = [stack.enter_context(scratch()) for _ in range(2)]
+        engines = ENGINES["sqlite"], ENGINES[other]
+        stores = [await stack.enter_async_context(serving(*each)) for each in zip(engines, directories, strict=True)]
+        for round, (what, path, replicas) in enumerate(steps, start=1):
+            for replica in replicas:
+                await stores[replica].apply(path, slot(path), STEPS[what](path, round))
+        return await lists(stores, limit, forgets)
+
+
+@settings(max_examples=40)
+@example([("put", "b/1", (0, 1)), ("put", "b/1", (1,))], 1, "sqlite")
+@example([("put", "b/1", (0, 1)), ("put", "b/2", (0, 1))], 1, "sqlite")
+@example([("promise", "b/1", (0, 1)), ("put", "b/2", (0, 1))], 1, "sqlite")
+@example([("put", "b/1", (0, 1)), ("delete", "b/1", (0,))], 1, "sqlite")
+@given(st.lists(writes, max_size=8), st.integers(1, 4), st.sampled_from(("sqlite", "sqlite", "memory")))
+def test_a_list_of_objects_shows_what_the_general_list_does(
+    steps: list[tuple[str, str, tuple[int, ...]]], limit: int, other: str
+) -> None:
+    objects, page, _ = asyncio.run(after(steps, limit, other))
+    assert shown(objects) == shown(page)
+
+
+def test_replicas_are_asked_once_whether_they_agree_or_not_and_heads_are_decoded_only_if_they_do_not() -> None:
+    for replicas, kind in (((0, 1), Summary), ((1,), Head)):
+        objects, _, scans = asyncio.run(after([("put", "b/1", (0, 1)), ("put", "b/1", replicas)], 5))
+        assert [type(each) for _, each in objects.items] == [kind] and scans == 1
+
+
+def test_packed_answers_from_before_a_disk_was_lost_are_not_counted() -> None:
+    assert asyncio.run(after([("put", "b/1", (0, 1))], 5, forgets=True))[2] == 2
+
+
+def test_a_summary_has_the_first_fields_of_a_head() -> None:
+    assert Head.__struct_fields__[: len(Summary.__struct_fields__)] == Summary.__struct_fields__
+    assert msgspec.msgpack.decode(msgspec.msgpack.encode(head(3, None)), type=Summary).etag == "etag3"
