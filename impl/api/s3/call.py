@@ -3,6 +3,7 @@
 import hashlib
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import lru_cache
 from typing import Final
 from urllib.parse import unquote_to_bytes
 from wsgiref.handlers import format_date_time
@@ -175,7 +176,7 @@ def query_arguments(query: str) -> dict[str, str]:
 
 def bare_names(query: str) -> set[str]:
     """The names in a query without `=`, each of which selects a sub-resource."""
-    return {_decoded(pair) for pair in query.split("&") if pair and "=" not in pair}
+    return {_decoded(pair) for pair in query.split("&") if pair and "=" not in pair} if query else set()
 
 
 def _decoded(encoded: str) -> str:
@@ -209,7 +210,10 @@ def owner_of(account: str) -> Owner:
 
 def http_time(at_ms: int) -> str:
     """Milliseconds since the epoch as an HTTP date."""
-    return format_date_time(at_ms // 1000)
+    return _http_date(at_ms // 1000)
+
+
+_http_date = lru_cache(maxsize=4096)(format_date_time)
 
 
 def refusal_of_condition(condition: Condition) -> str:

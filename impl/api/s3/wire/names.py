@@ -4,7 +4,8 @@ Keys are arbitrary UTF-8 and never normalised: `//`, `.` and `..` have no specia
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
+from functools import lru_cache
 from ipaddress import AddressValueError, IPv4Address
 from typing import Final
 from urllib.parse import unquote_to_bytes
@@ -16,6 +17,8 @@ from impl.api.s3.wire.errors import InvalidArgument, InvalidBucketName, InvalidU
 KEY_BYTES_MAX: Final = 1024
 
 _LABEL: Final = "[a-z0-9](?:[a-z0-9-]*[a-z0-9])?"
+BUCKET_NAMES_MAX: Final = 1024
+"""How many valid names are remembered, as every request has one."""
 _BUCKET: Final = re.compile(rf"(?=.{{3,63}}\Z){_LABEL}(?:\.{_LABEL})*")
 _RESERVED_STARTS: Final = ("xn--", "sthree-", "amzn-s3-demo-")
 _RESERVED_ENDS: Final = ("-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-s3")
@@ -38,6 +41,7 @@ class CopySource(msgspec.Struct, frozen=True):
     version_id: str | None = None
 
 
+@lru_cache(maxsize=BUCKET_NAMES_MAX)
 def check_bucket_name(name: str) -> str:
     """The name, if it is valid for a general purpose bucket in S3. Every such name is also a valid host name.
 
@@ -93,7 +97,7 @@ def decode_path(encoded: str) -> str:
         raise InvalidURI(f"Couldn't parse the specified URI: {encoded[:200]!r} is not UTF-8.") from None
 
 
-def target(host: str, path: str, host_suffixes: Iterable[str]) -> Target:
+def target(host: str, path: str, host_suffixes: Collection[str]) -> Target:
     """The target of a request, from its Host header and its path (as sent: percent-encoded, without the query).
 
     If the host is `<bucket>.<suffix>`, it names the bucket, and the key is the path after its first `/`. Otherwise the
@@ -101,7 +105,7 @@ def target(host: str, path: str, host_suffixes: Iterable[str]) -> Target:
     """
     if not path.startswith("/"):
         raise InvalidURI(f"Couldn't parse the specified URI: {path[:200]!r} does not begin with a slash.")
-    bucket = bucket_of_host(host, host_suffixes)
+    bucket = bucket_of_host(host, host_suffixes) if host_suffixes else None
     if bucket is None:
         encoded, _, rest = path[1:].partition("/")
         if not encoded:
