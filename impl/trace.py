@@ -174,23 +174,23 @@ class _Lines:
             raise ConfigError(f"{file}: cannot be written: {error.strerror}; check trace.directory") from None
         self._file = file
         self._prefix = f"{node_id}.{incarnation}."
-        self._begin = f'{{"node":"{node_id}","incarnation":{incarnation},"seq":'
+        self._begin = f'{{"node":"{node_id}","incarnation":{incarnation},"seq":'.encode()
         self._seq = seq
         self._lines: list[bytes] = []
         self._size_bytes = 0
 
     def add(self, encoded: bytes, time_ms: int, commit: int = 0, disk: int = 1) -> str:
         """Add one line; `encoded` is the event's own JSON object, which is never empty. Returns the event's id."""
-        self._seq += 1
-        committed = f'"commit":{commit},' if commit else ""
+        self._seq = seq = self._seq + 1
+        committed = b'"commit":%d,' % commit if commit else b""
         if disk != 1:
-            committed += f'"disk":{disk},'
-        line = f'{self._begin}{self._seq},"time_ms":{time_ms},{committed}'.encode() + encoded[1:] + b"\n"
+            committed += b'"disk":%d,' % disk
+        line = b'%b%d,"time_ms":%d,%b%b\n' % (self._begin, seq, time_ms, committed, encoded[1:])
         self._lines.append(line)
         self._size_bytes += len(line)
         if self._size_bytes > BUFFER_BYTES_MAX:
             self.flush()
-        return f"{self._prefix}{self._seq}"
+        return f"{self._prefix}{seq}"
 
     def flush(self) -> bool:
         """Write out what was added; False if there was nothing, or the file is closed."""

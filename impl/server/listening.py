@@ -66,6 +66,7 @@ async def open_ports(
         clock=clock,
         limits=settings.limits.http,
         before_bytes=node.flush,
+        gathers=settings.trace.enabled,
         upgrades={} if edges else {TARGET: node.rpc},
         request_id_prefix=request_ids,
         refusal=refusal_in_json if apis.s3 is None else apis.s3.refusal_at_the_edge,

@@ -303,6 +303,8 @@ class Connection(asyncio.Protocol):
     async def _serve(self, request: Request, operation: Operation) -> None:
         """Serve a request directly, without a Tornado handler."""
         answer = await answer_to(request, operation)
+        if self._edge.gathers and isinstance(answer.body, bytes):
+            await asyncio.sleep(0)
         self._task = None
         if isinstance(answer.body, bytes):
             self.send_head(request, answer.status, answer.headers, answer.length, answer.body)

@@ -70,7 +70,8 @@ class Edge:
     runs before any byte of an answer is sent: the trace events that the answer depends on must be written by then.
     `upgrades` maps a path to the function that takes over the transport after an HTTP Upgrade. `refusal` renders the
     errors of this layer itself. `vital` are the paths that are served even when there are too many clients; so are
-    upgrades. `upgrades_tls`: allow upgrades on TLS connections too.
+    upgrades. `upgrades_tls`: allow upgrades on TLS connections too. `gathers`: the answers that become ready in one
+    iteration of the event loop are sent in the next, so that one write of the trace serves them all.
     """
 
     def __init__(
@@ -88,7 +89,9 @@ class Edge:
         vital: Collection[str] = (),
         upgrades_tls: bool = False,
         proxies: TrustedProxies | None = None,
+        gathers: bool = False,
     ) -> None:
+        self.gathers = gathers
         self.hot = hot
         self.proxies = proxies
         self.tornado = tornado

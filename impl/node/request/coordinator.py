@@ -295,17 +295,7 @@ class Coordinator:
         sent_at, outcome = operation.sent_at_generation, proposal.result.outcome
         if sent_at is not None and outcome != "replayed" and window_has_passed(sent_at, proposal.found):
             raise _failed(operation)
-        event = self._tracer.emit(
-            events.Propose(
-                path=operation.path,
-                cause=proposal.causes,
-                ballot=ballot,
-                next=known(following),
-                counted=proposal.counted,
-                was_generation=proposal.found.generation if proposal.found else 0,
-                **described(operation.change, proposal.result),
-            )
-        )
+        event = self._trace_proposal(operation, proposal) if self._tracer.enabled else ""
         tally = Tally(operation.group, ballot, operation.group.write_quorum, "accept")
         if operation.group.sides:
             tally = JointTally(operation.group, ballot, lambda side: side.write_quorum, "accept")
@@ -353,7 +343,32 @@ class Coordinator:
                 operation.sent_at_generation = sent_before
             raise _lost(operation, tally)
         self._check_reply_epoch(operation)
-        event = self._tracer.emit(
+        event = self._trace_acknowledgement(operation, proposal, tally) if self._tracer.enabled else ""
+        if self._node_id in operation.group.nodes:  # elsewhere no lease would ever hold
+            self._leases.keep(operation.path, lease_after(proposal, tally, operation.group))
+        if head is None or head.deleted:
+            self.on_deleted(operation.path, proposal.ballot)
+        outcome = proposal.result.outcome
+        if outcome == "replayed" and operation.sent_at_generation is not None:
+            outcome = "applied"
+        return Chosen(proposal.result, outcome, proposal.found, len(tally.taken), proposal.ballot, event)
+
+    def _trace_proposal(self, operation: _Operation, proposal: Proposal) -> str:
+        return self._tracer.emit(
+            events.Propose(
+                path=operation.path,
+                cause=proposal.causes,
+                ballot=proposal.ballot,
+                next=known(proposal.next),
+                counted=proposal.counted,
+                was_generation=proposal.found.generation if proposal.found else 0,
+                **described(operation.change, proposal.result),
+            )
+        )
+
+    def _trace_acknowledgement(self, operation: _Operation, proposal: Proposal, tally: Tally) -> str:
+        head = proposal.result.head
+        return self._tracer.emit(
             events.Acknowledge(
                 path=operation.path,
                 cause=tuple(state.event for state in tally.taken.values() if state.event),
@@ -363,14 +378,6 @@ class Coordinator:
                 outcome=proposal.result.outcome,
             )
         )
-        if self._node_id in operation.group.nodes:  # elsewhere no lease would ever hold
-            self._leases.keep(operation.path, lease_after(proposal, tally, operation.group))
-        if head is None or head.deleted:
-            self.on_deleted(operation.path, proposal.ballot)
-        outcome = proposal.result.outcome
-        if outcome == "replayed" and operation.sent_at_generation is not None:
-            outcome = "applied"
-        return Chosen(proposal.result, outcome, proposal.found, len(tally.taken), proposal.ballot, event)
 
     def _check_reply_epoch(self, operation: _Operation) -> None:
         if operation.reply_epoch != self._reply_epoch:
