@@ -11,6 +11,7 @@ from tracegen.mutants.process import call_with
 ACCEPTOR: Final = ("impl.protocol.tests.test_acceptor_machine", "AcceptorMachine", 3000, 40)
 PROPOSER: Final = ("impl.protocol.tests.test_proposer_machine", "ProposerMachine", 9000, 50)
 STORAGE: Final = ("impl.storage.tests.test_storage_machine", "StorageMachine", 900, 40)
+FILES: Final = ("impl.storage.tests.test_conformance_engines", "EngineMachine", 300, 15)
 """Module, class, the most walks, and steps. A test ends at its first finding, so a generous limit costs nothing."""
 RARE: Final = ("claim-not-virgin", "adopt-below-promise", "tag-is-a-modification")
 """The ProposerMachine notices these in one walk of a thousand, or never: nothing adopts there, or asks for the time."""
@@ -66,7 +67,8 @@ CORE: Final = ("impl/protocol/acceptor", "impl/protocol/change", "impl/protocol/
 WALKS: Final = [
     *((ACCEPTOR, name) for name in of("impl/protocol/acceptor") if name not in ELSEWHERE),
     *((PROPOSER, name) for name in of(*CORE) if name not in (*RARE, *ELSEWHERE)),
-    *((STORAGE, name) for name in of("impl/storage/") if name not in ELSEWHERE),
+    *((STORAGE, name) for name in of("impl/storage/") if name not in (*ELSEWHERE, *of("impl/storage/files"))),
+    *((FILES, name) for name in of("impl/storage/files")),
 ]
 FIRST: Final = ("accept-below-promise", "reuse-generation", "cache-not-updated")
 
