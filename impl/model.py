@@ -329,27 +329,6 @@ class Register(msgspec.Struct, frozen=True, array_like=True, gc=False):
 VIRGIN: Final = Register()
 
 
-class Summary(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """What a list shows of an object: an encoded `Head`, of which the other fields are not decoded."""
-
-    generation: int
-    deleted: bool
-    etag: str | None
-    size_bytes: int
-    content_type: msgspec.Raw
-    updated_at_ms: int
-    body: msgspec.Raw
-    parts: msgspec.Raw
-    recent: msgspec.Raw
-    attributes: Attributes = ()
-    version: int = NULL_VERSION
-
-    @property
-    def version_ids(self) -> tuple[int, ...]:
-        """As of a head that was listed without its older versions."""
-        return (self.version,)
-
-
 class Packed(msgspec.Struct, frozen=True, array_like=True):
     """A page of what registers have accepted, not yet decoded (impl/storage/packed.py).
 

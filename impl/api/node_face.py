@@ -14,12 +14,12 @@ from impl.model import (
     ReplicaSet,
     SetAside,
     Stored,
-    Summary,
 )
 from impl.protocol.change import Condition
 from impl.protocol.events import Outcome
 from impl.protocol.membership import Membership
 from impl.protocol.retention import QuorumTime
+from impl.summary import Summary
 
 
 class Made(Protocol):

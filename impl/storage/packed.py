@@ -7,8 +7,9 @@ from typing import Final
 
 import msgspec
 
-from impl.model import Ballot, Head, Packed, Register, Rows, Summary
+from impl.model import Ballot, Head, Packed, Register, Rows
 from impl.storage.listing import without_older
+from impl.summary import Summary
 
 decode_ballots: Final = msgspec.json.Decoder(list[tuple[str, Ballot]]).decode
 _decode_heads = msgspec.msgpack.Decoder(list[Head | None]).decode

@@ -25,7 +25,7 @@ import msgspec
 from impl.cluster import wire
 from impl.cluster.peers import Peers
 from impl.errors import AmberioError, NoQuorum
-from impl.model import SYSTEM_START, Ballot, Head, Register, ReplicaSet, Rows, Summary, present
+from impl.model import SYSTEM_START, Ballot, Head, Register, ReplicaSet, Rows, present
 from impl.node.limits import Timing
 from impl.node.replica.replica import answer_scan, refuse_if_behind
 from impl.node.request.reader import Reader
@@ -34,6 +34,7 @@ from impl.protocol.messages import State
 from impl.protocol.proposer import read_tally
 from impl.storage import packed
 from impl.storage.face import Lists
+from impl.summary import Summary
 from impl.trace import Tracer
 
 _SYSTEM_END = SYSTEM_START + "\U0010ffff"

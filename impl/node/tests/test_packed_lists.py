@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from impl.cluster.wire import Scan
 from impl.errors import NotReady
-from impl.model import Head, ReplicaSet, Rows, Summary
+from impl.model import Head, ReplicaSet, Rows
 from impl.node.limits import Timing
 from impl.node.replica.replica import answer_scan
 from impl.node.request.lister import Lister, Listing, Objects
@@ -22,6 +22,7 @@ from impl.storage.face import Store
 from impl.storage.tests.engines import ENGINES, scratch, serving, slot
 from impl.storage.tests.rig import accepting, head, preparing
 from impl.storage.tests.test_conformance_pages import deleting
+from impl.summary import Summary
 from impl.trace import NoTrace
 
 STEPS = {"put": accepting, "delete": deleting, "promise": preparing}

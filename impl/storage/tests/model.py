@@ -12,6 +12,7 @@ from impl.model import (
     NOTHING_AFTER,
     AcceptedPage,
     Ballot,
+    Code,
     PartRef,
     Register,
     Rows,
@@ -30,12 +31,13 @@ IMPORTS: Final = (("a", "e/1", 1), ("1/a", "e", 1), ("a", "e/1", 2))
 BALLOTS: Final = (Ballot(1, "n1"), Ballot(2, "n2"))
 PROMISES: Final = (Ballot(2, "n2"), Ballot(2**40, "n1"))
 _replace = msgspec.structs.replace
+_STRIPE: Final = PartRef("e" * 64, 200_000, Code(4, 0, 2, "zfec"))
 _VERSIONS: Final = head(1, b"\xff\n").versions
 HEADS: Final = (
     None,
     head(2, b""),
     _replace(head(3, b"\n\x00" * 3000), updated_at_ms=5, attributes=(("é", '"'),)),
-    _replace(head(4, None), parts=(PartRef("d" * 64, 100_000),), version=4, older=_VERSIONS),
+    _replace(head(4, None), parts=(PartRef("d" * 64, 100_000), _STRIPE), version=4, older=_VERSIONS),
     head(5, None, deleted=True),
     _replace(head(6, None, deleted=True), marker=True, version=6, older=_VERSIONS),
 )

@@ -12,7 +12,8 @@ from impl.api.s3.call import Call, object_path, owner_of, xml_answer
 from impl.api.s3.wire import metadata, shapes, xml
 from impl.api.s3.wire.errors import InvalidArgument
 from impl.api.versions import spelled
-from impl.model import Head, Summary, Version
+from impl.model import Head, Version
+from impl.summary import Summary
 
 Versions = Sequence[tuple[str, "Listed"]]
 VERSION_PATHS_MAX: Final = 100
