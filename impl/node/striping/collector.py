@@ -6,6 +6,7 @@ to get its head accepted with all its shards. If a write takes longer, it has fe
 repaired, or is refused (names.py). Nothing is collected while the membership changes.
 """
 
+import asyncio
 from collections.abc import Callable, Sequence
 from typing import Final
 
@@ -33,30 +34,37 @@ Denials = dict[str, str]
 class Garbage:
     """Finds out which stripes nothing names."""
 
-    def __init__(self, holders: Holders, lister: Lister, epochs: Epochs) -> None:
+    def __init__(self, holders: Holders, lister: Lister, epochs: Epochs, clock: Clock) -> None:
+        self._clock = clock
         self._holders = holders
         self._lister = lister
         self._epochs = epochs
 
-    async def among(self, asks: Sequence[Ask]) -> list[Denials | None]:
-        """For each of up to ASKS_MAX stripes, the denials of all its replicas; None if it may be needed."""
+    async def among(self, asks: Sequence[Ask]) -> tuple[list[Denials | None], float]:
+        """For each of up to ASKS_MAX stripes, the denials of all its replicas; None if it may be needed.
+
+        Also returns when the uploads were listed.
+        """
         membership = self._epochs.current
-        if not membership.is_settled:
-            return [None] * len(asks)
         denials: list[Denials] = [{} for _ in asks]
-        for node in membership.serving:
+
+        async def ask_replica(node: str) -> None:
             own = [at for at, ask in enumerate(asks) if node in membership.groups[ask.slot].nodes]
             call = DenyStripes([asks[at] for at in own], membership.epoch)
             for answer in (await self._holders.ask_all([node] if own else [], call, list[str | None])).values():
                 for at, event in zip(own, answer, strict=True):
                     if event is not None:
                         denials[at][node] = event
+
+        if asks and membership.is_settled:
+            await asyncio.gather(*map(ask_replica, membership.serving))
         is_denied = [len(of) == len(membership.groups[ask.slot].nodes) for ask, of in zip(asks, denials, strict=True)]
-        unnamed = {ask.stripe for at, ask in enumerate(asks) if is_denied[at]}
+        unnamed, listed_s = {ask.stripe for at, ask in enumerate(asks) if is_denied[at]}, self._clock.monotonic_s()
         if unnamed:
             async for refs in uploaded(self._lister):
                 unnamed -= refs
-        return [denials[at] if is_denied[at] and ask.stripe in unnamed else None for at, ask in enumerate(asks)]
+        found = [denials[at] if is_denied[at] and ask.stripe in unnamed else None for at, ask in enumerate(asks)]
+        return found, listed_s
 
 
 class Collector:
@@ -139,7 +147,8 @@ class Collector:
                 asks[key] = (
                     Ask(key[0], found[0], due[key].task, due[key].event) if key in due else Ask(key[0], found[0])
                 )
-        denials = dict(zip(asks, await self._garbage.among(list(asks.values())), strict=True))
+        answers, listed_s = await self._garbage.among(list(asks.values()))
+        denials = dict(zip(asks, answers, strict=True))
         for key, mark in marks.items():
             denied = denials.get(key, {})  # any other file was left by an interrupted write
             if denied is None and mark is not None:
@@ -147,7 +156,7 @@ class Collector:
             elif denied is not None and key not in self._own.marks:
                 self._own.mark(key)
             # the record of an upload's part is written without a check, so what is known of those must be recent
-            elif denied is not None and key in due and self._clock.monotonic_s() - began_s <= self._grace_s() / 2:
+            elif denied is not None and key in due and self._clock.monotonic_s() - listed_s <= self._grace_s() / 2:
                 await self._collect(due[key], denied)
 
     async def _collect(self, mark: Mark, denied: Denials) -> None:

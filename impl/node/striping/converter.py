@@ -6,7 +6,7 @@ old one, in whichever versions have these bytes by then. To the register that ro
 and locks stay as they are. The old form is collected once no head names it.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 import structlog
@@ -14,7 +14,7 @@ import structlog
 from impl.cluster.epochs import Epochs
 from impl.cluster.liveness import Liveness
 from impl.errors import AmberioError
-from impl.model import UPLOAD_PARTS_START, Code, Head, PartRef
+from impl.model import PART_BYTES, UPLOAD_PARTS_START, Code, Head, PartRef
 from impl.node.node import Requests
 from impl.node.striping.holders import Holders
 from impl.node.striping.homes import Homes
@@ -28,7 +28,8 @@ PAGE: Final = 500
 REGISTER_BYTES: Final = 512
 """What reading a register counts against the rate."""
 PARTS_AT_ONCE: Final = 128
-"""Parts for each round of the register; until then, only the grace period protects their new form."""
+"""Parts for each round of the register. Until then only the grace period protects their new form: so at a low rate,
+there are fewer."""
 
 log = structlog.get_logger(__name__)
 
@@ -48,6 +49,7 @@ class Converter:
         epochs: Epochs,
         pace: Pace,
         liveness: Liveness,
+        grace_s: Callable[[], float],
     ) -> None:
         self._topology = topology
         self._store = store
@@ -58,6 +60,7 @@ class Converter:
         self._epochs = epochs
         self._pace = pace
         self._liveness = liveness
+        self._grace_s = grace_s
         self._hints: dict[str, None] = {}
 
     def hint(self, path: str, head: Head) -> None:
@@ -100,9 +103,10 @@ class Converter:
         code = self._homes.code_of(path, slot)
         if not all(map(self._holders.is_up, group.nodes if code is None else self._homes.of(slot, code).nodes)):
             return True
+        at_once = max(1, min(PARTS_AT_ONCE, int(self._pace.bytes_per_s * self._grace_s() / 8) // PART_BYTES))
         try:
-            for first in range(0, len(others), PARTS_AT_ONCE):
-                await self._recode(path, slot, others[first : first + PARTS_AT_ONCE], code)
+            for first in range(0, len(others), at_once):
+                await self._recode(path, slot, others[first : first + at_once], code)
         except AmberioError as error:
             log.warning("a body is not converted", path=path, reason=str(error))
             return False
@@ -111,7 +115,7 @@ class Converter:
     async def _recode(self, path: str, slot: int, refs: Sequence[PartRef], code: Code | None) -> None:
         recoded = []
         for ref in refs:
-            recoded.append(await self._requests.uploads.recode(slot, self._topology.groups[slot], ref, code))
             await self._pace.spend(ref.size_bytes)
+            recoded.append(await self._requests.uploads.recode(slot, self._topology.groups[slot], ref, code))
         await self._requests.coordinator.run(path, Change(operation="read", parts=tuple(recoded)))
         self._totals.stripes["converted"] += len(recoded)

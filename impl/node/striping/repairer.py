@@ -44,13 +44,13 @@ class Pace:
 
     def __init__(self, clock: Clock, bytes_per_s: int) -> None:
         self._clock = clock
-        self._bytes_per_s = bytes_per_s
+        self.bytes_per_s = bytes_per_s
         self._free_s = 0.0
 
     async def spend(self, size_bytes: int) -> None:
         """Account for bytes that were read, and wait until the rate allows more."""
         now_s = self._clock.monotonic_s()
-        self._free_s = max(self._free_s, now_s) + size_bytes / self._bytes_per_s
+        self._free_s = max(self._free_s, now_s) + size_bytes / self.bytes_per_s
         await self._clock.sleep(self._free_s - now_s)
 
 
@@ -120,7 +120,7 @@ class Repairer:
             if len(damaged) > 2 * ASKS_MAX:
                 damaged = heapq.nsmallest(ASKS_MAX, damaged, key=lambda each: each[0])
         worst_first = [named for _, named in heapq.nsmallest(ASKS_MAX, damaged, key=lambda each: each[0])]
-        denials = await self._garbage.among([Ask(*named) for named in worst_first])
+        denials, _ = await self._garbage.among([Ask(*named) for named in worst_first])
         needed = [named for named, denied in zip(worst_first, denials, strict=True) if denied is None]
         self._totals.damaged = waiting + found - len(worst_first) + len(needed)
         failed = await self._repair_all(needed) + found - len(worst_first)

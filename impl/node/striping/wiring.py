@@ -76,14 +76,26 @@ class Striping:
         def schedule() -> Schedule:
             return Schedule(topology, liveness, clock, every_s=healing.parts_every_s, again_s=LOOK_S)
 
-        garbage, pace = Garbage(holders, serving.lister, epochs), Pace(clock, common.settings.bodies.repair_bytes_per_s)
+        garbage, pace = (
+            Garbage(holders, serving.lister, epochs, clock),
+            Pace(clock, common.settings.bodies.repair_bytes_per_s),
+        )
         self._collector = Collector(holders, garbage, homes, epochs, totals, clock=clock, grace_s=grace_s)
         self._repairer = Repairer(
             topology, holders, homes, garbage, totals, schedule=schedule(), pace=pace, liveness=liveness, tracer=tracer
         )
         self._holder.on_damage = self._repairer.hint
         converter = Converter(
-            topology, store, serving, holders, homes, totals, epochs=epochs, pace=pace, liveness=liveness
+            topology,
+            store,
+            serving,
+            holders,
+            homes,
+            totals,
+            epochs=epochs,
+            pace=pace,
+            liveness=liveness,
+            grace_s=grace_s,
         )
         converting, scrubber = schedule(), ShardScrubber(common, serving, self._holder, totals)
         serving.naming.on_accepted = lambda path, head: converter.hint(path, head) if self._is_started else None
