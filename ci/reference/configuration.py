@@ -209,7 +209,12 @@ MEANINGS: Final = {
         "engine": "what keeps the metadata and small bodies ([how to choose](engines.md)); nodes may differ",
         "path": "a node without `disks` keeps its data in the directory `NODE_ID` below this one",
         "memory_bytes_max": "how much the engine `memory` holds, bodies included; then it is a full disk",
+        "erasure.data_blocks": "another name of `bodies.rs.k`",
+        "erasure.parity_blocks": "another name of `bodies.rs.m`",
     },
+    "enable_erasure_coding": {"": "another way to give `bodies.rs`, with the next two keys"},
+    "erasure_data_blocks": {"": "its `k`"},
+    "erasure_parity_blocks": {"": "its `m`"},
     "storage_backend": {"": "another name of `storage.engine`"},
     "storage_root": {"": "another name of `storage.path`"},
     "bodies": {

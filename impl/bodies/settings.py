@@ -52,7 +52,7 @@ def _read_code(section: Section, nodes: int) -> Code | None:
     rs, lrc = section.section("rs"), section.section("lrc")
     codes = {
         "replication": Code(1, 0, section.integer("replication", 1, low=1, high=WIDTH_MAX) - 1, ""),
-        "rs": Code(rs.integer("k", 4, low=2, high=19), 0, rs.integer("m", 2, low=1, high=18), backend),
+        "rs": read_rs(rs, "k", "m", backend),
         "lrc": Code(
             lrc.integer("k", 6, low=2, high=18),
             lrc.integer("local", 2, low=1, high=9),
@@ -63,12 +63,18 @@ def _read_code(section: Section, nodes: int) -> Code | None:
     if not given:
         return None
     code = codes[given[0]]
-    if why := _objection(code, nodes):
+    if why := objection(code, nodes):
         section.fault(given[0], code, why)
     return code
 
 
-def _objection(code: Code, nodes: int) -> str:
+def read_rs(section: Section, k: str, m: str, backend: str = RS_BACKEND) -> Code:
+    """The Reed-Solomon code whose numbers have these keys."""
+    return Code(section.integer(k, 4, low=2, high=19), 0, section.integer(m, 2, low=1, high=18), backend)
+
+
+def objection(code: Code, nodes: int) -> str:
+    """Why a cluster of this many nodes cannot use a code, and what to do; "" if it can."""
     if code.width > WIDTH_MAX:
         return f"that is {code.width} shards; use {WIDTH_MAX} at most"
     if code.local and code.k % code.local:

@@ -11,8 +11,7 @@ from typing import Final
 
 from impl.access.settings import read_access, read_monitoring, read_native
 from impl.admin.settings import read_audit, read_console
-from impl.archive.settings import ArchiveSettings, read_archive, read_scan
-from impl.bodies.settings import BodySettings, read_bodies
+from impl.archive.settings import read_archive, read_scan
 from impl.cluster.registry.settings import read_registry
 from impl.config.extras import read_grpc, read_opentelemetry
 from impl.config.rules import read_rules
@@ -32,7 +31,7 @@ from impl.config.settings import (
     Settings,
     TraceSettings,
 )
-from impl.config.storage import read_root, read_storage
+from impl.config.storage import read_coding, read_root, read_storage
 from impl.config.tls import PeerTlsSettings, TlsSettings
 from impl.config.volumes import PROTOCOLS, read_volumes
 from impl.config.yaml_reader import BadYaml, read_yaml
@@ -116,7 +115,7 @@ def read_settings(root: Section) -> Settings:
         auth=AuthSettings(_read_secret(root.section("auth", required=True))),
         limits=_read_limits(root.section("limits"), len(nodes)),
         healing=_read_healing(root.section("healing")),
-        bodies=_read_bodies(root, len(nodes), archive),
+        bodies=read_coding(root, storage, len(nodes), archive),
         trace=_read_trace(root.section("trace")),
         logging=_read_logging(root.section("logging")),
         routes=_read_routes(root.section("routes"), nodes),
@@ -272,17 +271,6 @@ def _read_limits(section: Section, nodes: int) -> Limits:
             f"slow clients could use it up: for requests_max {values['requests_max']} use {least} or more",
         )
     return Limits(**values)  # type: ignore[arg-type]  # each value has the type of its default
-
-
-def _read_bodies(root: Section, nodes: int, archive: ArchiveSettings) -> BodySettings:
-    bodies = read_bodies(root.section("bodies"), nodes)
-    for prefix in sorted({"", *dict(bodies.rules), *(rule.prefix for rule in archive.rules)}):
-        if archive.evict_above_bytes and archive.mode_of(prefix) != "none" and (code := bodies.code_of(prefix)):
-            why = (
-                "shards are never evicted, though archive.evict_above_bytes is set; replicate these, or do not archive"
-            )
-            root.fault("bodies", f"{code} for {prefix or 'all paths'}", f"{why} them", but=True)
-    return bodies
 
 
 def _read_healing(section: Section) -> HealingSettings:

@@ -1,5 +1,7 @@
 """O2: the section `bodies` chooses a code for each path, and refuses one that would not keep its promise."""
 
+from typing import Any
+
 import pytest
 
 from impl.config.file import settings_of
@@ -45,9 +47,27 @@ def test_a_code_that_cannot_work_is_refused_with_the_remedy(bodies: object, said
         settings(bodies)
 
 
+@pytest.mark.parametrize(
+    "spelled",
+    [
+        {"storage": {"erasure": {"data_blocks": 3, "parity_blocks": 1}}},
+        {"enable_erasure_coding": True, "erasure_data_blocks": 3, "erasure_parity_blocks": 1},
+    ],
+)
+def test_the_keys_of_other_servers_mean_the_same_but_not_beside_ours(spelled: dict[str, Any]) -> None:
+    assert settings({}, **spelled).bodies == settings({"rs": {"k": 3, "m": 1}}).bodies
+    with pytest.raises(ConfigError, match="all objects have a code already"):
+        settings({"rs": {}}, **spelled)
+
+
 def test_what_is_to_be_evicted_cannot_be_coded() -> None:
-    archive = {"archive_type": "directory", "directory": {"path": "/a"}, "mode": "none", "evict_above_bytes": 1}
-    archive["rules"] = [{"prefix": "cache/", "mode": "write_back"}]
+    archive = {
+        "archive_type": "directory",
+        "directory": {"path": "/a"},
+        "mode": "none",
+        "evict_above_bytes": 1,
+        "rules": [{"prefix": "cache/", "mode": "write_back"}],
+    }
     assert settings({"rules": [{"prefix": "kept/", "rs": {}}]}, archive=archive)
     with pytest.raises(ConfigError, match=r"bodies is rs 4\+2 for cache/ but shards are never evicted"):
         settings({"rs": {}}, archive=archive)
