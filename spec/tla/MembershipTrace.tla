@@ -33,10 +33,14 @@ ViewOf(e) ==
      source |-> Side(Enter_source(e), Enter_source_quorum(e)),
      target |-> Side(Enter_target(e), Enter_target_quorum(e))]
 
-(* No slot moves in epoch 1. *)
+(* No slot moves in epoch 1.  A trace may end before that, as the checker's canary does. *)
 FirstView ==
-    LET e == CHOOSE e \in All(K_Enter) : Enter_epoch(e) = 1
-    IN  [ViewOf(e) EXCEPT !.epoch = 0, !.serving = Enter_founders(e)]
+    LET entered == { e \in All(K_Enter) : Enter_epoch(e) = 1 }
+        e == CHOOSE e \in entered : TRUE
+        side == Side(Param_replicas(trace), Param_write_quorum(trace))
+    IN  IF entered # {} THEN [ViewOf(e) EXCEPT !.epoch = 0, !.serving = Enter_founders(e)]
+        ELSE [epoch |-> 0, move |-> 0, serving |-> Node, first |-> Param_preferred(trace),
+              source |-> side, target |-> side]
 
 StableSets == { Enter_source(e) : e \in { each \in All(K_Enter) : Enter_move(each) = 0 } }
 
