@@ -31,7 +31,7 @@ from tracegen.backend.face import Crossing, NodeState, Wire
 from tracegen.backend.proxy import LoopbackWire, Proxy
 from tracegen.disk.power import NEMESES as NEEDS_DISK
 from tracegen.disk.power import PoweredDisk, powered_disk
-from tracegen.errors import HarnessError
+from tracegen.errors import HarnessError, StruckAgain
 from tracegen.mutants.process import write_changes
 from tracegen.places import RunPlaces, last_lines
 from tracegen.scenario import ClusterShape
@@ -166,7 +166,12 @@ class DockerCluster:
             self._deaths.append(self._death(one))
         await asyncio.to_thread(one.start)
         log = self._places.log(node)
-        await until_ready(node, (one.machine.host, NODE_PORT), self._death_now_and_then(one), log)
+        try:
+            await until_ready(node, (one.machine.host, NODE_PORT), self._death_now_and_then(one), log)
+        except HarnessError as error:
+            if one.end_is_wanted:
+                raise StruckAgain(str(error)) from None
+            raise
 
     async def kill(self, node: str) -> int:
         return await asyncio.to_thread(self._nodes[node].end, signal.SIGKILL)
