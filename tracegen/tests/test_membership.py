@@ -40,7 +40,9 @@ def test_real_nodes_are_replaced_beside_partitions(backend: str, tmp_path: Path)
     if backend == "docker":
         need_engine()
     places = RunPlaces(tmp_path / "run")
-    report = asyncio.run(carry_out_on(backend, scenarios.find("members-cut-in-a-move"), 1, places))
+    usual = scenarios.find("members-cut-in-a-move")
+    busier = replace(usual, workload=replace(usual.workload, clients_per_node=3))  # enough evidence on a slow machine
+    report = asyncio.run(carry_out_on(backend, busier, 1, places))
     assert report.problems == []
     assert any(b'"event":"Copy"' in file.read_bytes() for file in places.traces.glob("n4.*"))
     checked = asyncio.run(verify(places, "--jvms=1"))
