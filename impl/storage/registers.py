@@ -31,6 +31,7 @@ from impl.storage.floors import raised_floor
 from impl.storage.metrics import StoreMetrics
 from impl.storage.queries import Queries
 from impl.storage.steps import Committed, Decide, Done, Found, Job, Recover, answer, encode_event, into
+from impl.storage.workers import Change
 from impl.trace import Tracer
 
 READS_MAX: Final = 8192
@@ -99,6 +100,10 @@ class Acceptors(Queries):
         self.mark, self.known_marks = max(self.mark, own), known
         if rises and self._rising is not None:
             self._rising.has_risen(self.disk)
+
+    async def _ask_writer(self, change: Change) -> None:
+        await super()._ask_writer(change)
+        self._commits.plan_checkpoint()  # or the log of an idle node would grow with each counter
 
     @property
     def queued(self) -> tuple[int, int]:

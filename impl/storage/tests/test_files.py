@@ -16,7 +16,7 @@ from impl.errors import ConfigError, Damaged, DiskFull, InternalError
 from impl.model import Ballot, Register
 from impl.storage.engine import Batch, Engine, Put, RottenRows
 from impl.storage.engines import ENGINES, Opening, move_aside, open_engine
-from impl.storage.files import key_of, name_of
+from impl.storage.files import PENDING_MAX, key_of, name_of
 from impl.storage.memory import Budget
 from impl.storage.tests.rig import WAIT_S, BadSectors, accepting, head, opened
 
@@ -63,6 +63,16 @@ def test_a_register_is_soon_a_file_with_its_name_a_line_of_json_and_its_body(tmp
     _, fields, body = record(tmp_path).read_bytes().split(b"\n", 2)
     assert json.loads(fields)["register"]["accepted"] == {"round": 3, "node": "n1"}
     assert json.loads(fields)["register"]["head"]["etag"] == "etag3" and body == b"meow\nmeow"
+
+
+def test_the_journal_of_a_node_that_writes_only_counters_stays_short(tmp_path: Path) -> None:
+    async def story() -> None:
+        async with opened(tmp_path, engine=files(tmp_path)) as store:
+            for number in range(PENDING_MAX + 5):
+                await store.remember("place", number)
+            assert len(RealDisk().names(tmp_path / "files/journal")) < PENDING_MAX
+
+    asyncio.run(story())
 
 
 def test_nothing_is_left_of_a_register_that_is_gone(tmp_path: Path) -> None:
