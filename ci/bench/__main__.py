@@ -9,6 +9,7 @@ BENCHMARKS = (
     "certificate",
     "server",
     "engines",
+    "lists",
     "memory",
     "iam",
     "catalog",

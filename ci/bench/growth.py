@@ -42,7 +42,7 @@ def main() -> None:
 def _objects(home: Path, count: int) -> None:
     """The rows are written directly into the database, as the API would take a quarter of an hour."""
     targets = keys("objects", count)
-    _fill(Layout(home / "n1").database, [target[1:] for target in targets])
+    fill(Layout(home / "n1").database, [target[1:] for target in targets])
     with stores.amberio(home, 1, limits="cache_bytes: 100000") as target:  # so that all reads come from SQLite
         time.sleep(count / 200_000)  # until the digests of its slots are counted
         _print_costs(f"{count:,} objects", target, random.sample(targets, min(count, 20_000)))
@@ -87,7 +87,8 @@ def _cost(target: Target, load: Load, seconds: int) -> str:
     return f"{row.cpu_us:,.0f} µs" + (f" ({row.measured.errors} errors)" if row.measured.errors else "")
 
 
-def _fill(file: Path, paths: list[str]) -> None:
+def fill(file: Path, paths: list[str]) -> None:
+    """Make a database with a small object at each path."""
     file.parent.mkdir(parents=True)
     connection = database.open_database(file, is_fsynced=False)
     body = bytes(BODY_BYTES)

@@ -66,7 +66,7 @@ class Lists:
                     delimiter,
                     marker,
                     most,
-                    _entries(keys.items, owner_of(bucket.owner)),
+                    object_entries(keys.items, owner_of(bucket.owner)),
                     keys.common_prefixes,
                     keys.next_marker,
                     url_encoded,
@@ -99,7 +99,7 @@ class Lists:
                     prefix,
                     delimiter,
                     most,
-                    _entries(keys.items, who),
+                    object_entries(keys.items, who),
                     keys.common_prefixes,
                     token,
                     following,
@@ -169,7 +169,8 @@ class Lists:
         return source
 
 
-def _entries(items: Sequence[tuple[str, Head | Summary]], who: shapes.Owner | None) -> list[shapes.ObjectEntry]:
+def object_entries(items: Sequence[tuple[str, Head | Summary]], who: shapes.Owner | None) -> list[shapes.ObjectEntry]:
+    """What a page shows of these objects; with their owner, if `who` is given."""
     return [_entry(key, head, who) for key, head in items]
 
 

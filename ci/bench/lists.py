@@ -1,0 +1,58 @@
+"""The CPU time of listing 10,000 keys in one process, from SQLite to XML: packed pages beside the general merge."""
+
+import asyncio
+import gc
+import tempfile
+import time
+from collections.abc import Awaitable, Callable
+from functools import partial
+from pathlib import Path
+from statistics import median
+from typing import Any
+
+from ci.bench.growth import fill
+from impl.api.s3.bucket.lists import object_entries
+from impl.api.s3.wire import shapes, xml
+from impl.model import ReplicaSet
+from impl.node.limits import Timing
+from impl.node.request.lister import Lister, Listing, Objects
+from impl.node.tests.rig import seen_by
+from impl.server.main import YOUNG_OBJECTS_MAX
+from impl.storage.tests.rig import opened
+from impl.trace import NoTrace
+
+KEYS = 10_000
+PAGE = 1000
+PAIRS = 30
+Page = Callable[[str, int, str | None], Awaitable[Listing | Objects]]
+
+
+def main() -> None:
+    """Print the best and the median of each way, and their ratio."""
+    with tempfile.TemporaryDirectory() as home:
+        fill(Path(home) / "n1/registers.db", [f"bench/{number:06}" for number in range(KEYS)])
+        pairs = asyncio.run(_pairs(Path(home) / "n1"))
+    for name, times_ms in zip(("packed", "merged"), zip(*pairs, strict=True), strict=True):
+        print(f"{name}: best {min(times_ms):.1f} ms, median {median(times_ms):.1f} ms")
+    print(f"packed to merged: median {median(packed / merged for packed, merged in pairs):.2f}")
+
+
+async def _pairs(directory: Path) -> list[tuple[float, float]]:
+    unused: Any = None
+    async with opened(directory) as store:
+        lister = Lister(seen_by("n1", ReplicaSet(("n1",), 1)), store, unused, unused, NoTrace(), timing=Timing())
+        gc.freeze()  # as a node does
+        gc.set_threshold(YOUNG_OBJECTS_MAX)
+        merged = partial(lister.page, include_deleted=False)
+        return [(await _cpu_ms(lister.objects), await _cpu_ms(merged)) for _ in range(PAIRS)]
+
+
+async def _cpu_ms(page_after: Page) -> float:
+    began_s, after = time.process_time(), None
+    for _ in range(KEYS // PAGE):
+        page = await page_after("bench/", PAGE, after)
+        entries = object_entries(page.items, None)
+        xml.list_objects_v2(shapes.ListedObjectsV2("bench", "", "", PAGE, entries, [], None, None, None, False))
+        after = page.next_after
+    assert after is None and len(entries) == PAGE
+    return 1000 * (time.process_time() - began_s)
