@@ -26,7 +26,7 @@ log = structlog.get_logger(__name__)
 class GroupCommits:
     """The commit queue of one disk. Call `start` before `add`.
 
-    `publish` gets each group that is on disk, and how long its COMMIT took in seconds. `refuse` gets the jobs that
+    `publish` gets each group that is on disk, and how long its sync took in seconds. `refuse` gets the jobs that
     failed, the error, and whether to retry those that may use the disk's reserve. Both must call `left` for each job.
     `warn` gets errors that occur between commits.
     """
@@ -108,7 +108,7 @@ class GroupCommits:
 
     def _checkpoint(self) -> None:
         self._cancel_checkpoint()
-        self._writer.checkpoint(self._loop).add_done_callback(self._after_copy)
+        self._writer.checkpoint(self._loop).add_done_callback(self._after_checkpoint)
 
     def _commit_next(self) -> None:
         """Commit all steps decided since the last commit began, as one group."""
@@ -141,9 +141,9 @@ class GroupCommits:
         elif not self.jobs:
             self._idle.set()
 
-    def _after_copy(self, copied: asyncio.Future[None]) -> None:
-        """If the log could not be copied back it is still durable; the next commit tries again."""
-        cause = copied.exception()
+    def _after_checkpoint(self, made: asyncio.Future[None]) -> None:
+        """If a checkpoint has failed, the log is still durable; the next commit tries again."""
+        cause = made.exception()
         if cause is None:
             return
         error = as_error(cause)
