@@ -80,6 +80,7 @@ def test_a_kept_log_has_as_many_states_as_its_model_promises(path: Path) -> None
         "quota",
         "bucket",
         "volume",
+        "logtiering",
         "access",
         "keyrotation",
         "retention",

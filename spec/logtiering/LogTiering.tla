@@ -1,0 +1,252 @@
+----------------------------- MODULE LogTiering -----------------------------
+(***************************************************************************)
+(* An ordered log decides; nodes apply it to a hot tier; one of them ships *)
+(* it to an archive, after which the log is trimmed and the nodes purge.   *)
+(*                                                                         *)
+(*      trimmed, purged  <=  HWM  <=  LWM  <=  Len(log)                    *)
+(*                                                                         *)
+(* An entry is the new value of one key, and is known by its sequence      *)
+(* number; so is the version that it makes.  The archive holds immutable   *)
+(* runs, each with the entries of a range, and one manifest, which is      *)
+(* replaced by conditional writes and names the runs that count.           *)
+(*                                                                         *)
+(* What this leaves out, and why that is sound:                            *)
+(*                                                                         *)
+(*  - Leases.  Elect hands out a term at any time, and a shipper acts for  *)
+(*    ever: one that has crashed just takes no more steps.                 *)
+(*  - Lost answers.  A request stays in `sent', and may land at any time   *)
+(*    or never.  Its sender may learn of that (Hold), or fence again.      *)
+(*  - Pages and their WAL.  By Recovery.tla, a crash leaves some state     *)
+(*    since the last checkpoint.                                           *)
+(*  - Parts of bodies.  They are entries, too; that a head's parts outlive *)
+(*    an expiry is left to the restore drill and the simulation.           *)
+(*                                                                         *)
+(* LogTieringMC.tla states the promises.  The code is impl/logtier, and    *)
+(* manifest.toml replays its events with these actions.                    *)
+(***************************************************************************)
+EXTENDS Integers, Sequences, TLC
+
+CONSTANT Node
+
+VARIABLES
+    log,        \* every entry that was appended; only those above `trimmed' can be fetched
+    trimmed,
+    lwm,        \* the low-water mark: entries up to it may be shipped
+    stored,     \* the runs in the archive
+    manifests,  \* every manifest that has landed; the archive has the last
+    sent,       \* conditional writes of the manifest
+    shipper,    \* [term -> what its holder has in memory]
+    node,       \* [Node -> its hot tier, and the version of the manifest that it knows]
+    acked,      \* the highest sequence number that a writer has been told
+    request     \* [id of a read in progress -> the log's end when it began]
+
+logVars == <<log, trimmed, lwm>>
+archiveVars == <<stored, manifests, sent, shipper>>
+clientVars == <<acked, request>>
+vars == <<logVars, archiveVars, node, clientVars>>
+
+Max(S) == IF S = {} THEN 0 ELSE CHOOSE x \in S : \A y \in S : y <= x
+Range(s) == {s[i] : i \in DOMAIN s}
+
+NoManifest == [version |-> 0, term |-> 0, floor |-> 0, runs |-> <<>>]
+ManifestAt(v) == IF v = 0 THEN NoManifest ELSE manifests[v]
+Current == ManifestAt(Len(manifests))
+Hwm(m) == IF m.runs = <<>> THEN 0 ELSE m.runs[Len(m.runs)].last
+Name(r) == <<r.term, r.number>>
+Known(n) == ManifestAt(node[n].known)
+
+(* Of the entries in S, the last one of key k up to `at'; 0 if none.       *)
+NewestIn(S, k, at) == Max({s \in S : s <= at /\ log[s] = k})
+Newest(k, at) == NewestIn(DOMAIN log, k, at)
+
+(* What the runs of a manifest hold.  Up to the floor, only the newest.    *)
+Archived(m) == {s \in UNION {r.first..r.last : r \in Range(m.runs) \cap stored} : s >= Newest(log[s], m.floor)}
+
+(* How a node reads: from its hot tier, or else through a manifest.        *)
+Found(n, m, k, at) ==
+    IF NewestIn(node[n].hot, k, at) > 0 \/ node[n].purged = 0
+    THEN NewestIn(node[n].hot, k, at)
+    ELSE NewestIn(Archived(m), k, at)
+
+Empty == [applied |-> 0, durable |-> 0, purged |-> 0, hot |-> {}, known |-> 0]
+NotHeld == -1
+
+Init ==
+    /\ log = <<>> /\ trimmed = 0 /\ lwm = 0
+    /\ stored = {} /\ manifests = <<>> /\ sent = {} /\ shipper = <<>>
+    /\ node = [n \in Node |-> Empty]
+    /\ acked = 0 /\ request = <<>>
+
+-----------------------------------------------------------------------------
+(* The log.                                                                *)
+
+(* A writer decided on what it had read up to readAt.  The log knows only  *)
+(* the entries that it has not trimmed, and refuses what it cannot check.  *)
+(* A blind write, of a part, has readAt = -1.                              *)
+MayAppend(k, readAt, knownAbove) ==
+    \/ readAt = -1
+    \/ /\ readAt \in knownAbove..Len(log)
+       /\ \A s \in (Max({readAt, knownAbove}) + 1)..Len(log) : log[s] # k
+
+Appended(k) == log' = Append(log, k) /\ UNCHANGED <<trimmed, lwm, archiveVars, node, clientVars>>
+
+AppendEntry(k, readAt) == MayAppend(k, readAt, trimmed) /\ Appended(k)
+
+Release(s) ==
+    /\ s <= Len(log)
+    /\ lwm' = Max({lwm, s})
+    /\ UNCHANGED <<log, trimmed, archiveVars, node, clientVars>>
+
+Trim(n, s) ==
+    /\ s <= Hwm(Known(n))   \* whatever the nodes have applied
+    /\ trimmed' = Max({trimmed, s})
+    /\ UNCHANGED <<log, lwm, archiveVars, node, clientVars>>
+
+(* The log hands out no term twice, even after a restart.                  *)
+Elect(n, t) ==
+    /\ t \notin DOMAIN shipper
+    /\ shipper' = (t :> [node |-> n, held |-> NotHeld, numbered |-> 0, pending |-> {}, uploaded |-> {}]) @@ shipper
+    /\ UNCHANGED <<logVars, stored, manifests, sent, node, clientVars>>
+
+-----------------------------------------------------------------------------
+(* The shipper of term t.                                                  *)
+
+Held(t) == ManifestAt(shipper[t].held)
+
+Send(t, m) ==
+    /\ sent' = sent \cup {[m EXCEPT !.version = @ + 1, !.term = t]}
+    /\ shipper' = [shipper EXCEPT ![t].held = NotHeld]
+    /\ UNCHANGED <<logVars, stored, manifests, node, clientVars>>
+
+(* It has read version v, which may be out of date by now, and writes that *)
+(* again with its own term.  It does so after every failed write, too.     *)
+Fence(t, v) ==
+    /\ v <= Len(manifests)
+    /\ ManifestAt(v).term <= t
+    /\ Send(t, ManifestAt(v))
+
+(* The archive takes a write only on the version that its sender had read. *)
+Manifest(m) ==
+    /\ m \in sent
+    /\ m.version = Len(manifests) + 1
+    /\ manifests' = Append(manifests, m)
+    /\ sent' = {other \in sent : other.version > Len(manifests')}
+    /\ UNCHANGED <<logVars, stored, shipper, node, clientVars>>
+
+Hold(t, v) ==
+    /\ v \in DOMAIN manifests /\ manifests[v].term = t
+    /\ \A m \in sent \cup Range(manifests) : m.term = t => m.version <= v   \* it is the answer to the last request
+    /\ shipper' = [shipper EXCEPT ![t].held = v]
+    /\ UNCHANGED <<logVars, stored, manifests, sent, node, clientVars>>
+
+(* A run gets a name that was never used.  It is cut from the hot tier, or *)
+(* merged from runs that are shipped.                                      *)
+Seal(r) ==
+    /\ r.number = shipper[r.term].numbered + 1
+    /\ r.first <= r.last
+    /\ r.last <= lwm
+    /\ shipper' = [shipper EXCEPT ![r.term].numbered = r.number, ![r.term].pending = @ \cup {r}]
+    /\ UNCHANGED <<logVars, stored, manifests, sent, node, clientVars>>
+
+Upload(r) ==
+    /\ r \in shipper[r.term].pending
+    /\ stored' = {other \in stored : Name(other) # Name(r)} \cup {r}
+    /\ shipper' = [shipper EXCEPT ![r.term].uploaded = @ \cup {r}]
+    /\ UNCHANGED <<logVars, manifests, sent, node, clientVars>>
+
+(* The shipper is done with a run, whether or not it was committed.        *)
+Drop(r) ==
+    /\ shipper' = [shipper EXCEPT ![r.term].pending = @ \ {r}, ![r.term].uploaded = @ \ {r}]
+    /\ UNCHANGED <<logVars, stored, manifests, sent, node, clientVars>>
+
+(* Uploads end in any order, but the HWM moves over a contiguous prefix.   *)
+Ship(t, new) ==
+    /\ shipper[t].held # NotHeld
+    /\ Range(new) \subseteq shipper[t].uploaded
+    /\ \A i \in DOMAIN new : new[i].first = 1 + IF i = 1 THEN Hwm(Held(t)) ELSE new[i - 1].last
+    /\ Send(t, [Held(t) EXCEPT !.runs = @ \o new])
+
+(* Run r replaces the runs i to j.  If it expires history, it is the base. *)
+Compact(t, r, i, j, floor) ==
+    /\ shipper[t].held # NotHeld
+    /\ r \in shipper[t].uploaded
+    /\ r.first = Held(t).runs[i].first /\ r.last = Held(t).runs[j].last
+    /\ floor = Held(t).floor \/ (i = 1 /\ floor = r.last)
+    /\ Send(t, [Held(t) EXCEPT !.floor = floor, !.runs = SubSeq(@, 1, i - 1) \o <<r>> \o SubSeq(@, j + 1, Len(@))])
+
+(* No manifest from the held one on names this run.  That stays true, so   *)
+(* the deletion may be delayed at will.  A newer term's runs are not ours  *)
+(* to judge, and nor is anything while a write of ours may still land.     *)
+IsGarbage(t, term, number) ==
+    /\ shipper[t].held # NotHeld
+    /\ term <= t
+    /\ \A r \in Range(Held(t).runs) \cup shipper[t].pending : Name(r) # <<term, number>>
+
+Collect(t, term, number) ==
+    /\ IsGarbage(t, term, number)
+    /\ stored' = {r \in stored : Name(r) # <<term, number>>}
+    /\ UNCHANGED <<logVars, manifests, sent, shipper, node, clientVars>>
+
+-----------------------------------------------------------------------------
+(* A node.                                                                 *)
+
+Becomes(n, state) == node' = [node EXCEPT ![n] = state] /\ UNCHANGED <<logVars, archiveVars, clientVars>>
+
+(* The answer of a fetch may be late, so the entry may be trimmed by now.  *)
+Apply(n, s) ==
+    /\ s = node[n].applied + 1 /\ s <= Len(log)
+    /\ Becomes(n, [node[n] EXCEPT !.applied = s, !.hot = @ \cup {s}])
+
+(* It learns of a manifest, and so of the HWM.                             *)
+Advance(n, v) ==
+    /\ v \in DOMAIN manifests
+    /\ Becomes(n, [node[n] EXCEPT !.known = v])
+
+(* What is left of each key is a suffix of its history.                    *)
+Purge(n, s) ==
+    /\ s <= Max({node[n].purged, Hwm(Known(n))})
+    /\ s \in node[n].purged..node[n].applied
+    /\ Becomes(n, [node[n] EXCEPT !.purged = s, !.hot = {kept \in @ : kept > s}])
+
+(* The rehydration of one key, with its newest purged version.             *)
+Keep(n, s) ==
+    /\ s \in 1..node[n].purged
+    /\ s = Newest(log[s], node[n].purged)
+    /\ Becomes(n, [node[n] EXCEPT !.hot = @ \cup {s}])
+
+Checkpoint(n) == Becomes(n, [node[n] EXCEPT !.durable = node[n].applied])
+
+(* It recovers a state that it had.  That it may also forget the manifest  *)
+(* is covered by Advance, which can go back.                               *)
+Crash(n, applied, purged) ==
+    /\ applied \in node[n].durable..node[n].applied
+    /\ purged <= applied /\ purged <= Hwm(Current)
+    /\ Becomes(n, [node[n] EXCEPT !.applied = applied, !.purged = purged, !.hot = (purged + 1)..applied])
+
+LoseDisk(n) == Becomes(n, [Empty EXCEPT !.known = node[n].known])
+
+(* The rehydration of a node: it goes on at the HWM, with an empty disk.   *)
+Rehydrate(n, s) ==
+    /\ s <= Hwm(Known(n))   \* no disk is needed to know it
+    /\ Becomes(n, [node[n] EXCEPT !.applied = s, !.durable = 0, !.purged = s, !.hot = {}])
+
+-----------------------------------------------------------------------------
+(* Clients.                                                                *)
+
+Acknowledge(s) == acked' = Max({acked, s}) /\ UNCHANGED <<logVars, archiveVars, node, request>>
+
+(* The node asks for the log's end.  A trace may have an acknowledgement   *)
+(* before its entry, which it logs only once a node applies it.            *)
+Begin(o) ==
+    /\ request' = (o :> Max({acked, Len(log)})) @@ request
+    /\ UNCHANGED <<logVars, archiveVars, node, acked>>
+
+GiveUp(o) ==
+    /\ request' = [other \in DOMAIN request \ {o} |-> request[other]]
+    /\ UNCHANGED <<logVars, archiveVars, node, acked>>
+
+(* The present of request o is sequence number s.                          *)
+Answer(o, s) ==
+    /\ s \in request[o]..Len(log)
+    /\ GiveUp(o)
+=============================================================================
