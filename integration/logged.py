@@ -18,13 +18,14 @@ BRISK = {"ship_every_s": 0.05, "lease_s": 1, "trim_after_s": 0.1, "fanout": 3, "
 
 @dataclass
 class Logged(Administered):
-    """The log decides the buckets `logged` and `other`. `settings` are added to the section `log`."""
+    """The log decides the buckets `logged` and `other`. `settings` are added to `log`, and `wal` is `storage.wal`."""
 
     settings: Mapping[str, object] = field(default_factory=dict)
+    wal: Mapping[str, object] = field(default_factory=dict)
 
     def sections(self) -> dict[str, object]:
         log = {"backend": "file", "directory": str(self.root / "log"), "buckets": ["logged", "other"], **BRISK}
-        return super().sections() | {"log": log | dict(self.settings)}
+        return super().sections() | {"log": log | dict(self.settings), "storage": {"wal": dict(self.wal)}}
 
     def client(self, node: str = "n1", account: str = "root", **headers: object) -> Any:
         """A boto3 client without retries, which sends `x-amberio-NAME` with each request."""
@@ -59,7 +60,9 @@ class Logged(Administered):
 
     def write_run(self) -> None:
         """Make the nodes' directory a run that `checker verify` can judge by its `log.ndjson`."""
-        (self.root / "run.json").write_text(json.dumps({"manifest": "spec/log/manifest.toml", "traces_only": True}))
+        (self.root / "run.json").write_text(
+            json.dumps({"manifest": "spec/logtiering/manifest.toml", "traces_only": True})
+        )
 
 
 def seq_of(answer: Any) -> int:

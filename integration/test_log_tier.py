@@ -19,8 +19,8 @@ LARGE = random.Random(1).randbytes(5 * 2**20 + 17)
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Logged]:
-    small = {"drill_every_s": 0.3, "pool_bytes": 100_000, "wal": {"segment_bytes": 100_000}}
-    with running(started := Logged(tmp_path_factory.mktemp("log"), 1, settings=small)):
+    small = {"drill_every_s": 0.3, "pool_bytes": 100_000}
+    with running(started := Logged(tmp_path_factory.mktemp("log"), 1, settings=small, wal={"segment_bytes": 100_000})):
         started.client().create_bucket(Bucket="logged")
         started.client().create_bucket(Bucket="plain")
         yield started

@@ -11,6 +11,7 @@ from threading import Event
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
+from checker.verify import Options, verify
 from impl import metrics
 from impl.tests.moved import assert_moved, moved
 from integration.cluster import running, wait_until
@@ -55,8 +56,8 @@ def test_while_the_archive_is_down_writes_go_on_until_the_log_is_full(tmp_path: 
 
 
 def test_rot_in_the_hot_tier_is_healed_and_rot_in_the_archive_is_reported(tmp_path: Path) -> None:
-    settings = {"hot_bytes": 10**8, "pool_bytes": 50_000, "fanout": 64, "wal": {"segment_bytes": 20_000}}
-    with running(node := Logged(tmp_path, 1, settings=settings)):
+    settings = {"hot_bytes": 10**8, "pool_bytes": 50_000, "fanout": 64}
+    with running(node := Logged(tmp_path, 1, settings=settings, wal={"segment_bytes": 20_000})):
         s3, written = node.client(), {f"k{number}": os.urandom(50_000) for number in range(8)}
         s3.create_bucket(Bucket="logged")
         for key, body in written.items():
@@ -72,6 +73,7 @@ def test_rot_in_the_hot_tier_is_healed_and_rot_in_the_archive_is_reported(tmp_pa
         flip_a_bit(rotten, 1000)
         drilled = node.amberio("log", "drill")
         assert drilled.code == 1 and "wal/segment-" in drilled.out and "NOT RESTORABLE" in drilled.out
+        assert b"the restore drill has failed" in node.request("GET /_health").body
         assert_moved(node.request("GET /_metrics").body, metrics.LOG_REBUILDS, metrics.LOG_DRILL_PROBLEMS)
 
 
@@ -92,7 +94,9 @@ def three_nodes(root: Path, backend: str) -> Iterator[tuple[Logged, int | None]]
 
 @pytest.mark.parametrize("backend", ["server", "redis"])
 def test_no_increment_is_lost_and_the_past_stays_while_the_shipper_is_killed(tmp_path: Path, backend: str) -> None:
-    """Clients increment a counter through all nodes. What each wrote must be there at its sequence number, for ever."""
+    """Clients increment a counter through all nodes. What each wrote must be there at its sequence number, for ever;
+    and TLC must accept what the nodes did.
+    """
     values: dict[int, int] = {}
     is_over = Event()
 
@@ -140,3 +144,6 @@ def test_no_increment_is_lost_and_the_past_stays_while_the_shipper_is_killed(tmp
             past = nodes.client(nodes.names[place % 3], at_seq=seq)
             assert int(past.get_object(Bucket="logged", Key="counter")["Body"].read()) == values[seq]
         assert nodes.json("log", "drill")["problems"] == []
+    nodes.write_run()
+    verdict = verify(tmp_path, Options(jvms=1))
+    assert verdict.status == "accepted", verdict

@@ -123,9 +123,6 @@ MEANINGS: Final = {
         "drill_every_s": "the rest between two restore drills",
         "hot_bytes": "how much of what the archive has a node also keeps on its disk",
         "pool_bytes": "how much of that it keeps in memory",
-        "wal.sync": "whether each batch is synced to the hot tier's disk; the log has it in any case",
-        "wal.segment_bytes": "the size of the files of the hot tier's write-ahead log",
-        "wal.compression": "whether its records are compressed by zstd",
         "trace_file": "for tests on one machine: all nodes append the events of `LogTiering.tla` to this file",
     },
     "peer_tls": {
@@ -211,6 +208,9 @@ MEANINGS: Final = {
         "memory_bytes_max": "how much the engine `memory` holds, bodies included; then it is a full disk",
         "erasure.data_blocks": "another name of `bodies.rs.k`",
         "erasure.parity_blocks": "another name of `bodies.rs.m`",
+        "wal.sync": "for the [log tier](log-tier.md): whether a node syncs each batch; the log has it in any case",
+        "wal.segment_bytes": "the size of the files of its write-ahead log",
+        "wal.compression": "whether their records are compressed by zstd",
     },
     "enable_erasure_coding": {"": "another way to give `bodies.rs`, with the next two keys"},
     "erasure_data_blocks": {"": "its `k`"},
@@ -222,6 +222,10 @@ MEANINGS: Final = {
         "rules[].prefix": "the paths that this rule is for, such as `photos/`; the longest prefix wins",
         **{f"rules[].{key}": "as above; a rule without a code replicates" for key in _CODE},
         "repair_bytes_per_s": "how fast each node reads for repair and conversion",
+    },
+    **{
+        f"log_{key}": {"": f"another name of `log.{key}`"}
+        for key in ("backend", "buckets", "directory", "address", "url")
     },
     "healing": {
         "enabled": "fetch from other replicas what this node has missed",

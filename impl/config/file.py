@@ -132,7 +132,7 @@ def read_settings(root: Section) -> Settings:
         peer_tls=_read_peer_tls(root, nodes),
         encryption=read_encryption(root.section("encryption")),
         archive=archive,
-        log=read_log(root.section("log"), archive, tuple(node.node_id for node in nodes)),
+        log=read_log(root, storage, archive, tuple(node.node_id for node in nodes)),
         init_scan=read_scan(root.section("init_scan"), archive),
     )
 

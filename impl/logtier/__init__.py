@@ -1,4 +1,4 @@
-"""The log-authoritative tier: an ordered log decides, and all else can be rebuilt. Spec: spec/log/LogTiering.tla.
+"""The log-authoritative tier: an ordered log decides, and all else can be rebuilt. Spec: spec/logtiering.
 
     writer ──append──► log ──fetch──► hot tier (impl/storage/log) ──ship──► archive (`cold`)
 

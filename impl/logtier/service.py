@@ -1,25 +1,25 @@
 """The tier of a running node: its background tasks, its status and its metrics."""
 
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from typing import Final
 
 import structlog
 from prometheus_client import Metric
 
 from impl import metrics
-from impl.background import BackgroundTask, every
+from impl.background import BackgroundTask
 from impl.logtier.drill import Drill
 from impl.logtier.objects import Objects
 from impl.logtier.reports import LogStatus
 from impl.logtier.settings import LogSettings
 from impl.logtier.shipper import Shipper
-from impl.logtier.tier import Surroundings, Tier
+from impl.logtier.tier import WAIT_S, Surroundings, Tier
 
 LOOK_EVERY_S: Final = 0.25
 FOLLOW_REST_S: Final = 0.005
 """So that under load, entries are fetched in batches."""
-FAILED_REST_S: Final = 0.5
+FAILED_REST_S: Final = 1.0
 SAMPLES_MAX: Final = 4096
 
 log = structlog.get_logger(__name__)
@@ -37,20 +37,28 @@ class LogService:
         self._node_id = node_id
         self._lag_bytes = 0
         self._applied_at: deque[tuple[int, float]] = deque()
-        clock, often_s = around.clock, min(LOOK_EVERY_S, settings.ship_every_s)
-        self._following = BackgroundTask("log following", tier.follow, self._rest_of_following, rests_first=False)
+        often_s = min(LOOK_EVERY_S, settings.ship_every_s)
         self.tasks: tuple[BackgroundTask, ...] = (
-            self._following,
-            BackgroundTask("log purging", tier.purge, every(clock, min(1.0, settings.ship_every_s)), rests_first=False),
-            BackgroundTask("log lag", self._measure_lag, every(clock, 2 * often_s), rests_first=True),
+            self._task("following", tier.follow, FOLLOW_REST_S),
+            self._task("purging", tier.purge, min(1.0, settings.ship_every_s)),
+            self._task("lag", self._measure_lag, 2 * often_s),
         )
         if not self.is_follower:
             self.tasks += (
-                BackgroundTask("log lease", shipper.elect, every(clock, settings.lease_s / 3), rests_first=False),
-                BackgroundTask("log shipping", shipper.ship, every(clock, often_s), rests_first=True),
-                BackgroundTask("log compaction", shipper.compact, every(clock, 4 * often_s), rests_first=True),
-                BackgroundTask("log drill", self._drill, every(clock, settings.drill_every_s), rests_first=True),
+                self._task("lease", shipper.elect, settings.lease_s / 3),
+                self._task("shipping", shipper.ship, often_s),
+                self._task("compaction", shipper.compact, 4 * often_s),
+                self._task("drill", self._drill, settings.drill_every_s),
             )
+
+    def trouble(self) -> str:
+        """What an operator should know, for a health check; "" if all is well."""
+        tier = self.tier
+        if tier.around.clock.monotonic_s() - tier.applier.fresh_s > 2 * (WAIT_S + tier.settings.timeout_s):
+            return "the log cannot be followed"
+        if tier.meter.drill_problems:
+            return "the restore drill has failed"
+        return "the log is full" if tier.applier.marks.size_bytes >= tier.settings.bytes_max else ""
 
     async def status(self) -> LogStatus:
         """Asks the log and the archive."""
@@ -112,8 +120,12 @@ class LogService:
             yield metrics.LOG_WAL_SEGMENTS.of(wal.segments)
             yield metrics.LOG_WAL_BYTES.of(wal.end - wal.start)
 
-    async def _rest_of_following(self) -> None:
-        await self.tier.around.clock.sleep(FAILED_REST_S if self._following.is_due else FOLLOW_REST_S)
+    def _task(self, name: str, look: Callable[[], Awaitable[None]], rest_s: float) -> BackgroundTask:
+        async def rest() -> None:
+            await self.tier.around.clock.sleep(max(rest_s, FAILED_REST_S) if task.is_due else rest_s)
+
+        task = BackgroundTask(f"log {name}", look, rest, rests_first=False)
+        return task
 
     async def _measure_lag(self) -> None:
         hwm, applied, samples = self.tier.cold.manifest.hwm, self.tier.hot.state.applied, self._applied_at

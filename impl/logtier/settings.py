@@ -15,6 +15,7 @@ EVERY_BUCKET: Final = "*"
 UPLOAD_ID_END: Final = "L"
 """The ids of uploads to logged buckets end in this, since the paths of their parts name no bucket."""
 MIB: Final = 1024 * 1024
+_FLAT: Final = ("backend", "buckets", "directory", "address", "url")
 
 
 class WalSettings(msgspec.Struct, frozen=True):
@@ -48,7 +49,7 @@ class LogSettings(msgspec.Struct, frozen=True):
     fanout: int = 8
     retention_s: float = 7 * 86400.0
     drill_every_s: float = 3600.0
-    hot_bytes: int = 1024 * MIB
+    hot_bytes: int = 256 * MIB
     pool_bytes: int = 64 * MIB
     wal: WalSettings = WalSettings()
     trace_file: Path | None = None
@@ -82,9 +83,12 @@ def names_a_bucket(prefix: str) -> bool:
     return prefix.count("/") > 2 or not any(prefix.startswith(each) or each.startswith(prefix) for each in starts)
 
 
-def read_log(section: Section, archive: ArchiveSettings, nodes: tuple[str, ...]) -> LogSettings:
-    """Read the section `log`; faults are recorded in `section`."""
-    usual, wal = LogSettings(), section.section("wal")
+def read_log(root: Section, storage: Section, archive: ArchiveSettings, nodes: tuple[str, ...]) -> LogSettings:
+    """Read the section `log`, the flat keys for it, and `storage.wal`; faults are recorded in `root`."""
+    usual, section, wal = LogSettings(), root.section("log"), storage.section("wal")
+    for key in _FLAT:
+        if root.has(f"log_{key}") and section.has(key):
+            root.fault(f"log_{key}", "set", f"so is log.{key}; give only one of them", but=True)
 
     def size(key: str) -> int:
         return section.integer(key, getattr(usual, key), low=1024, high=2**50)
@@ -92,13 +96,14 @@ def read_log(section: Section, archive: ArchiveSettings, nodes: tuple[str, ...])
     def seconds(key: str) -> float:
         return section.number(key, getattr(usual, key), above=0.0)
 
-    host, _, port = section.text("address", "").rpartition(":")
+    directory = section.path("directory", "")
+    host, _, port = section.text("address", root.text("log_address", "")).rpartition(":")
     settings = LogSettings(
-        backend=section.choice("backend", BACKENDS, usual.backend),
-        buckets=section.texts("buckets"),
-        directory=section.path("directory", ""),
+        backend=section.choice("backend", BACKENDS, root.choice("log_backend", BACKENDS, usual.backend)),
+        buckets=section.texts("buckets") + root.texts("log_buckets"),
+        directory=root.path("log_directory", "") or directory,
         address=(host.strip("[]"), int(port) if port.isascii() and port.isdigit() else 0),
-        url=section.text("url", ""),
+        url=section.text("url", root.text("log_url", "")),
         password=section.text("password", ""),
         name=section.text("name", usual.name),
         timeout_s=seconds("timeout_s"),

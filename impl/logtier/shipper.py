@@ -15,6 +15,7 @@ from impl.logtier.cold.manifest import Manifest, Run
 from impl.logtier.cold.runs import size_of
 from impl.logtier.cold.writer import Writer
 from impl.logtier.tier import Tier
+from impl.protocol.retention import QuorumTime
 from impl.storage.log.engine import Engine, Row
 
 TRIMS_WAITING_MAX: Final = 4096
@@ -25,6 +26,9 @@ class Shipper:
 
     def __init__(self, tier: Tier, node_id: str) -> None:
         self.writer: Writer | None = None
+        now_ms = tier.around.clock.now_ms
+        self.time: Callable[[], QuorumTime] = lambda: QuorumTime(now_ms(), now_ms())
+        """The cluster's time, where there is one: a single wrong clock must not expire the history."""
         self._tier = tier
         self._around = tier.around
         self._settings = tier.settings
@@ -39,13 +43,13 @@ class Shipper:
         if self.writer is not None and around.clock.monotonic_s() - meter.failing_since_s > self._settings.lease_s:
             meter.failing_since_s = float("inf")
             await around.clock.sleep(2 * self._settings.lease_s)
-        if self._tier.hot.state.applied >= self._tier.applier.marks.trimmed:
-            term = await around.log.elect(self._owner, self._settings.lease_s)
-            if not term:
-                self.writer = None
-            elif self.writer is None or self.writer.term != term:
-                around.trace.emit("Elect", term=term)
-                self.writer = Writer(self._tier.cold, term, self._owner, around.sizes.block_bytes, around.trace)
+        await self._tier.now()
+        term = await around.log.elect(self._owner, self._settings.lease_s)
+        if not term:
+            self.writer = None
+        elif self.writer is None or self.writer.term != term:
+            around.trace.emit("Elect", term=term)
+            self.writer = Writer(self._tier.cold, term, self._owner, around.sizes.block_bytes, around.trace)
 
     async def ship(self) -> None:
         """Ship what is released, if it fills a segment or has waited long enough; and trim the log behind it."""
@@ -66,7 +70,7 @@ class Shipper:
         """Do one compaction after the other while any is due, and delete what they have replaced."""
         while (writer := self.writer) is not None:
             manifest = await writer.fenced()
-            before_ms = self._around.clock.now_ms() - int(1000 * self._settings.retention_s)
+            before_ms = self.time().earliest_ms - int(1000 * self._settings.retention_s)
             if runs := compaction.to_expire(manifest, before_ms):
                 await self._expire(writer, runs)
             elif runs := compaction.to_merge(manifest, self._settings.fanout, self._around.sizes.run_bytes_max):
@@ -87,6 +91,7 @@ class Shipper:
         is_due = now_s - self._shipped_s >= self._settings.ship_every_s
         if not is_due and waiting_bytes < min(self._settings.segment_bytes, self._settings.bytes_max // 4):
             return False
+        applied = await tier.now()  # which also proves that the log still has the history that is here
         marks = await self._around.log.release(applied if self._settings.releases else 0)
         self._around.trace.emit("Release", seq=marks.lwm)
         segments = await tier.hot.run(lambda engine: self._seal(engine, hwm, min(marks.lwm, engine.state.applied)))
@@ -116,7 +121,7 @@ class Shipper:
             yield sorted(rows, key=lambda row: row.key)
 
         with ExitStack() as plans:
-            now_ms = self._around.clock.now_ms()
+            now_ms = self.time().latest_ms
             planned = [plans.enter_context(writer.planning(0, rows[0].seq, rows[-1].seq, now_ms)) for rows in segments]
             uploads = (writer.upload(run, in_order(rows)) for run, rows in zip(planned, segments, strict=True))
             results = await asyncio.gather(*uploads, return_exceptions=True)

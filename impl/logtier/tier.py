@@ -187,7 +187,10 @@ class Tier:
         """
 
         def shrink(engine: Engine) -> None:
-            engine.purge(archived, self.settings.hot_bytes, heads.stays_hot)
+            began_s = self.around.clock.monotonic_s()
+            if engine.purge(archived, self.settings.hot_bytes, heads.stays_hot):
+                self.meter.checkpoint.add(self.around.clock.monotonic_s() - began_s)
+                self.around.trace.emit("Checkpoint")
             self.around.trace.emit("Purge", seq=engine.state.purged)
 
         if self.applier.marks.lwm > self.cold.manifest.hwm:
@@ -203,8 +206,8 @@ class Tier:
         await self.hot.close()
 
     async def _guess(self) -> int:
-        """A recent sequence number, without asking the log if this node's own writes are applied."""
-        if not self.applier.caught_up:
+        """A recent sequence number, without asking the log if this node follows it, and has its own writes."""
+        if self.around.clock.monotonic_s() - self.applier.fresh_s > 2 * WAIT_S:
             return await self.now()
         async with self._in_time():
             await self.applier.reach(self._appended)
@@ -255,9 +258,13 @@ class Tier:
         return found, state.purged
 
     async def _keep(self, rows: list[Row], purged: int) -> None:
+        def keep(engine: Engine) -> None:
+            for row in engine.keep(rows, purged):
+                self.meter.rehydrated_bytes += len(row.value)
+                self.around.trace.emit("Keep", seq=row.seq)
+
         if self.hot.state.size_bytes <= 2 * self.settings.hot_bytes:  # else it cannot be purged at present
-            kept_bytes = await self.hot.run(lambda engine: engine.keep(rows, purged))
-            self.meter.rehydrated_bytes += kept_bytes
+            await self.hot.run(keep)
 
     @asynccontextmanager
     async def _in_time(self) -> AsyncIterator[None]:

@@ -1,4 +1,4 @@
-"""Events of the tier, which `checker verify` replays against LogTiering.tla (spec/log/manifest.toml).
+"""Events of the tier, which `checker verify` replays against LogTiering.tla (spec/logtiering/manifest.toml).
 
 All nodes write to one file, whose order is real time. So this is for clusters on one machine, and for the simulator.
 """

@@ -81,7 +81,10 @@ def all_routes(
 
 def health_of(node: Running) -> HealthApi:
     """The health checks of a node."""
-    return HealthApi(checks_of(node.node), RealClock())
+    checks = dict(checks_of(node.node))
+    if isinstance(node.node, LoggedNode):
+        checks["log"] = (node.node.log.trouble, "degraded")
+    return HealthApi(checks, RealClock())
 
 
 class Services:

@@ -83,9 +83,9 @@ class Writer:
                 named = {run.name for run in (await self._fence())[0].runs}
                 names = [each.key.removeprefix(prefix) for each in page.objects]
                 garbage = [name for name in names if name not in named and self._is_abandoned(name)]
+                for term, number in filter(None, map(manifests.maker_of, garbage)):
+                    self._trace.emit("Collect", term=self.term, of=term, number=number)
             for name in garbage:
-                term, number = manifests.maker_of(name) or (0, 0)
-                self._trace.emit("Collect", term=self.term, of=term, number=number)
                 await archive.delete(prefix + name)
             count += len(garbage)
             if (token := page.next_token) is None:

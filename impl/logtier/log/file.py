@@ -43,7 +43,7 @@ class _Kept(NamedTuple):
 _decoder: Final[msgspec.msgpack.Decoder[_Batch | _Marked]] = msgspec.msgpack.Decoder(_Batch | _Marked)
 
 
-class _Contents:
+class Contents:
     """The log itself. Each call blocks, and makes at most one record durable. Raises Corrupt, OSError."""
 
     def __init__(self, files: Files, segment_bytes: int) -> None:
@@ -150,7 +150,7 @@ class FileLog:
         self._clock = clock
         self._segment_bytes = segment_bytes
         self._thread = ThreadPoolExecutor(1, "log")
-        self._contents: _Contents | None = None
+        self._contents: Contents | None = None
         self._last = 0
         self._grown = asyncio.Event()
         self._lease = ("", 0.0)
@@ -168,7 +168,7 @@ class FileLog:
                     await self._grown.wait()
 
     async def elect(self, candidate: str, lease_s: float) -> int:
-        def decide(contents: _Contents) -> int:
+        def decide(contents: Contents) -> int:
             (holder, until_s), now_s = self._lease, self._clock.monotonic_s()
             if holder not in ("", candidate) and now_s < until_s:
                 return 0
@@ -185,7 +185,7 @@ class FileLog:
         return await self._run(lambda contents: contents.trim(seq))
 
     async def seed(self, seq: int, token: int, term: int) -> bool:
-        def begin(contents: _Contents) -> bool:
+        def begin(contents: Contents) -> bool:
             self._lease = self._lease if contents.marks.last else ("", 0.0)
             return contents.seed(seq, token, term)
 
@@ -195,7 +195,7 @@ class FileLog:
         await asyncio.get_running_loop().run_in_executor(self._thread, self._files.close)
         self._thread.shutdown(wait=False)
 
-    async def _run(self, call: Callable[[_Contents], Answer]) -> Answer:
+    async def _run(self, call: Callable[[Contents], Answer]) -> Answer:
         answer, last = await asyncio.get_running_loop().run_in_executor(self._thread, self._on_thread, call)
         if last > self._last:
             self._last = last
@@ -203,9 +203,9 @@ class FileLog:
             self._grown = asyncio.Event()
         return answer
 
-    def _on_thread(self, call: Callable[[_Contents], Answer]) -> tuple[Answer, int]:
+    def _on_thread(self, call: Callable[[Contents], Answer]) -> tuple[Answer, int]:
         try:
-            contents = self._contents = self._contents or _Contents(self._files, self._segment_bytes)
+            contents = self._contents = self._contents or Contents(self._files, self._segment_bytes)
         except (Corrupt, OSError) as error:
             raise LogUnavailable(f"the log's files cannot be used: {error}") from None
         try:

@@ -111,6 +111,7 @@ async def start_node(
         from impl.logtier.opening import open_service  # late: most nodes have no log
 
         node.log = await open_service(settings, node_id, opened.locks)
+        node.log.shipper.time = node.quorum_time
         logged.append(node.log)
     moves = _moves(common, serving, upkeep, striping, node)
     server.on_call = moves.calls.serve

@@ -1,6 +1,6 @@
 """The hot tier of the log-authoritative mode: versions of keys in pages, behind a write-ahead log.
 
 From the bottom: `files` (the disk), `wal`, `pool` (pages in memory), `checkpoints`, `pager` (transactions and ARIES;
-spec/log/Recovery.tla), `engine` (the multi-version index). All calls block, and belong on one thread.
+spec/logtiering/Recovery.tla), `engine` (the multi-version index). All calls block, and belong on one thread.
 docs/log-formats.md describes the bytes.
 """

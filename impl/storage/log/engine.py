@@ -94,15 +94,15 @@ class Engine:
         if rows:
             self._append(rows, self.state._replace(applied=rows[-1].seq, token=rows[-1].token))
 
-    def keep(self, rows: Sequence[Row], purged: int) -> int:
+    def keep(self, rows: Sequence[Row], purged: int) -> list[Row]:
         """Take back the newest purged versions of keys, as looked up while `purged` was the mark (spec: Keep).
 
-        Returns the bytes taken: none of a key that has a version here, nor if a newer one may have come and gone.
+        Returns those taken: none of a key that has a version here, nor if a newer one may have come and gone.
         """
         taken = [row for row in rows if row.key not in self._versions and row.seq <= purged == self.state.purged]
         if taken:
             self._append(taken, self.state)
-        return sum(len(row.value) for row in taken)
+        return taken
 
     def read(self, key: str, at: int) -> Row | None:
         """The newest version up to this sequence number; None if that was purged, or there is none."""
@@ -127,10 +127,11 @@ class Engine:
         place = self._by_seq.get(max(seq, self.state.purged) + 1)
         return 0 if place is None else self.state.end - place.start
 
-    def purge(self, archived: int, bytes_max: int, stays: Callable[[str], bool]) -> None:
+    def purge(self, archived: int, bytes_max: int, stays: Callable[[str], bool]) -> bool:
         """Drop the oldest versions until `bytes_max` are left, but none above `archived` (spec: Purge).
 
-        The last version of a key that `stays` moves to the other end of the heap instead.
+        The last version of a key that `stays` moves to the other end of the heap instead. Returns whether a file was
+        freed, which takes a checkpoint.
         """
         purged, start, kept = self.state.purged, self.state.start, []
         while self._heap and self.state.end - start > bytes_max and self._heap[0].seq <= archived:
@@ -147,6 +148,7 @@ class Engine:
             self._append(kept, self.state._replace(purged=purged, start=start))
         if frees_a_file:
             self.pager.drop(1 + start // self._page_bytes)
+        return frees_a_file
 
     @property
     def is_checkpoint_due(self) -> bool:

@@ -21,6 +21,7 @@ from impl.storage.membership import Configured
 from impl.storage.memory import Budget, Dictionary
 from impl.storage.store import RegisterStore
 from impl.storage.tests.rig import CACHE_BYTES, WAIT_S, Remembering
+from impl.storage.tests.versions import Versions
 from impl.trace import Tracer
 
 SLOTS: Final = 16
@@ -48,6 +49,12 @@ def memory(directory: Path, cache_bytes: int) -> Store:
     return RegisterStore(engine, cache_bytes, is_tiered=lambda _: True, slot_of=slot)
 
 
+def log_tier(directory: Path, cache_bytes: int) -> Store:
+    """The hot tier of impl/logtier, which is not among those that `storage.engine` can name."""
+    engine = KeyValueEngine(Versions(directory / "hot"))
+    return RegisterStore(engine, cache_bytes, is_tiered=lambda _: True, slot_of=slot)
+
+
 @lru_cache(maxsize=8)
 def _dictionary(directory: Path) -> Dictionary:
     return Dictionary(directory, Budget(1 << 30))
@@ -63,6 +70,7 @@ def two_disks(directory: Path, cache_bytes: int) -> Store:
 ENGINES: Final[Mapping[str, Engine]] = {
     **{name: partial(one_disk, name) for name, kind in engines.ENGINES.items() if kind.is_durable},
     "memory": memory,
+    "log tier": log_tier,
     "two disks": two_disks,
 }
 every_engine = pytest.mark.parametrize("engine", ENGINES.values(), ids=ENGINES.keys())

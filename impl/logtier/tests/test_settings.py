@@ -1,0 +1,48 @@
+"""The section `log`, in both its forms."""
+
+import pytest
+
+from impl.config.file import settings_of
+from impl.errors import ConfigError
+from impl.logtier.settings import LogSettings
+
+NODES = [{"node_id": name, "bind_addr": f"{name}:1", "disks": [{"path": "/d"}]} for name in ("n1", "n2")]
+BASE = {
+    "initial_cluster": {"nodes": NODES},
+    "auth": {"cluster_secret": "long enough"},
+    "archive": {"archive_type": "directory", "directory": {"path": "/a"}},
+}
+LOG = {"backend": "server", "buckets": ["photos"], "directory": "/l", "address": "n1:7400"}
+
+
+def read(**more: object) -> LogSettings:
+    return settings_of(BASE | more, {}, "config.yaml").log
+
+
+def test_the_flat_keys_mean_what_the_section_does() -> None:
+    assert read(log=LOG) == read(**{f"log_{key}": value for key, value in LOG.items()}) != read()
+
+
+@pytest.mark.parametrize(
+    ("more", "text"),
+    [
+        ({"log": LOG, "log_backend": "redis"}, "give only one"),
+        ({"log": LOG, "archive": None}, "give archive.archive_type"),
+        ({"log": LOG | {"backend": "file"}}, "2 nodes cannot share files"),
+        ({"log": LOG | {"backend": "none"}}, "buckets need a log"),
+        ({"log": LOG | {"backend": "redis"}}, "log.url is missing"),
+        ({"log": LOG | {"buckets": []}}, "name the buckets"),
+        ({"log": LOG | {"address": "n1"}}, "give host:port"),
+        ({"log": LOG | {"followers": ["n9"]}}, "use ids of nodes: n1, n2"),
+    ],
+)
+def test_a_fault_says_what_to_do(more: dict[str, object], text: str) -> None:
+    with pytest.raises(ConfigError, match=text):
+        read(**more)
+
+
+def test_the_log_decides_a_bucket_with_its_register_and_its_uploads_and_nothing_else() -> None:
+    decides = read(log=LOG).decides
+    assert all(map(decides, ("photos/a", "/b/photos", "/u/photos/1/2/3", "/p/123L/00001")))
+    assert not any(map(decides, ("photos2/a", "/b/photos2", "/u/other/1/2/3", "/p/123/00001", "/c/photos")))
+    assert not read(log=LOG | {"buckets": ["*"]}).decides("/membership")
