@@ -10,7 +10,7 @@ JOBS ?= 2
 CLIENT ?= *
 TIERS := $(BIN)/python -m ci.tiers --jobs $(JOBS) $(if $(REPORTS),--reports $(REPORTS))
 
-.PHONY: help setup demo test test-deep lint fuzz model mutants sim honest hunt weaken clients engines pyiceberg-suite volumes guest bench bench-peers containers image docs reference lock clean
+.PHONY: help setup demo test test-deep lint fuzz model mutants sim honest hunt weaken clients engines pyiceberg-suite volumes log-tier guest bench bench-peers containers image docs reference lock clean
 
 help:  ## list these targets
 	@grep -E '^[a-z-]+:.*##' Makefile | sed -E 's/:.*## /\t/' | expand -t 12
@@ -84,6 +84,11 @@ volumes: .venv/.ready  ## block volumes: 1,000 simulated clusters, every mutant,
 	$(BIN)/tracegen volumes --seeds 1..1000
 	for mutant in tracegen/mutants/volumes/*.toml; do $(BIN)/tracegen volumes --mutant "$$mutant" || exit 1; done
 	CLIENT_JOBS=full $(BIN)/pytest -m clients integration/block/test_closed.py
+
+log-tier: .venv/.ready  ## the log-authoritative tier: its models, 500 simulated runs, every mutant (30 minutes)
+	$(BIN)/checker model --spec logtiering
+	$(BIN)/tracegen log-tier --seeds 1..500
+	for mutant in tracegen/mutants/log-tier/*.toml; do $(BIN)/tracegen log-tier --seeds 1..200 --mutant "$$mutant" || exit 1; done
 
 guest: .venv/.ready  ## Linux in QEMU on volumes: a database loses power, and NVMe loses a node (Debian only)
 	$(BIN)/pytest integration/block/in_guest.py

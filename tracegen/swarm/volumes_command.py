@@ -1,9 +1,7 @@
 """`tracegen volumes`: simulates block volumes under the swarm's faults (backend/sim/volumes.py)."""
 
 import gc
-import shutil
 from collections import Counter
-from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
@@ -12,10 +10,9 @@ import typer
 from checker.terminal import echo, echo_json
 from tracegen.errors import HarnessError
 from tracegen.mutants import catalogue
-from tracegen.mutants.process import call_with
-from tracegen.places import RunPlaces, new_run
-from tracegen.progress import Progress
+from tracegen.places import RunPlaces
 from tracegen.seeds import parse_seeds
+from tracegen.swarm.subsystems import try_seeds
 
 if TYPE_CHECKING:
     from tracegen.backend.sim.volumes import Outcome
@@ -42,7 +39,7 @@ def volumes_command(
     mutants = [] if mutant is None else [MUTANTS.get(mutant, mutant)]
     try:
         catalogue.changes_of(mutants)
-        outcomes = list(_try(parse_seeds(seeds), mutants, runs, keep))
+        outcomes = list(try_seeds("volumes", simulate, parse_seeds(seeds), mutants, runs, keep))
     except HarnessError as error:
         echo(f"tracegen: {error}", err=True)
         raise typer.Exit(2) from None
@@ -59,19 +56,6 @@ def volumes_command(
             f"{faults.total():,} faults of {len(faults)} kinds took effect"
         )
     raise typer.Exit(0 if bool(failed) == bool(mutants) else 1)
-
-
-def _try(seeds: Sequence[int], mutants: Sequence[str], runs: Path, keep: bool) -> "Iterator[Outcome]":
-    with Progress("volumes") as progress:
-        for seed in seeds:
-            progress.notify(f"seed {seed}")
-            places = new_run(runs, f"volumes-{seed}")
-            outcome: Outcome = call_with(mutants, simulate, seed, places)
-            yield outcome
-            if not (outcome.found or keep):
-                shutil.rmtree(places.root)
-            if outcome.found and mutants:
-                return
 
 
 def simulate(seed: int, places: RunPlaces) -> "Outcome":

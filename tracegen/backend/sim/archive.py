@@ -67,13 +67,14 @@ class SimBucket:
     Requests that were sent more than `request_life_s` ago are refused. `late` counts the requests that are held back
     now. `done` counts the effects of faults, by name; `requests` counts the requests that arrived, by S3 operation,
     without those that an outage stopped. `in_flight` is the number of requests in progress, `in_flight_most` its
-    maximum so far.
+    maximum so far. `on_change` is called after each write.
     """
 
     def __init__(
         self, loop: SimLoop, draw: random.Random, nodes: Sequence[str] = (), request_life_s: float = FOR_EVER_S
     ) -> None:
         self.faults = Faults()
+        self.on_change: Callable[[], None] = lambda: None
         self.late = 0
         self.cut_off: set[str] = set()
         self.done: Counter[str] = Counter()
@@ -206,6 +207,8 @@ class SimBucket:
                 answer = asked.step()
             except AmberioError as refusal:
                 error = error or refusal
+            if asked.operation in WRITES:
+                self.on_change()
         size_bytes = len(answer[1]) if isinstance(answer, tuple) else 0
         self._later(0.0, size_bytes, lambda: self._leave(asked, answer, error, fate.is_silent))
 

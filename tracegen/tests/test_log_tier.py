@@ -1,0 +1,60 @@
+"""The simulated log tier: the honest server passes, by its own judge and by TLC, and each mutant is caught."""
+
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from checker.verify import Options, verify
+from tracegen.backend.sim.log_tier.run import simulate
+from tracegen.cli import app
+from tracegen.crash.log_engine import try_crashes
+from tracegen.crash.log_recovery import trace_recoveries
+from tracegen.mutants import catalogue
+from tracegen.mutants.process import call_with
+from tracegen.places import RunPlaces
+from tracegen.swarm.log_tier_command import MUTANTS
+
+RECOVERY = Path(__file__).parents[2] / "spec/logtiering/recovery.toml"
+
+
+@pytest.mark.parametrize("name", MUTANTS)
+def test_a_mutant_fits_the_source(name: str) -> None:
+    assert catalogue.changes_of([MUTANTS[name]])
+
+
+def test_engine_and_log_recover_from_a_crash_after_any_write() -> None:
+    states, found = try_crashes(1)
+    assert found == [] and states > 500
+
+
+@pytest.mark.deep
+def test_a_run_is_the_same_each_time_and_tlc_accepts_it(tmp_path: Path) -> None:
+    one, other = (RunPlaces(tmp_path / name) for name in ("one", "other"))
+    outcome = simulate(5, one)
+    assert outcome == simulate(5, other)
+    assert (one.root / "log.ndjson").read_bytes() == (other.root / "log.ndjson").read_bytes()
+    verdict = verify(one.root, Options(jvms=1))
+    assert (outcome.found, verdict.status, verdict.never_taken) == ([], "accepted", []), verdict
+
+
+@pytest.mark.deep
+def test_tlc_refuses_the_trace_of_a_collector_that_ignores_the_fence(tmp_path: Path) -> None:
+    arguments = ["log-tier", "--mutant=collection-without-a-fence", f"--runs={tmp_path}"]
+    assert CliRunner().invoke(app, arguments).exit_code == 0
+    (kept,) = tmp_path.iterdir()
+    assert "term <= t" in verify(kept, Options(jvms=1)).refused[0].text
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize(("mutants", "status"), [([], "accepted"), (["no-undo"], "refused")])
+def test_tlc_judges_the_recoveries_of_the_pager(tmp_path: Path, mutants: list[str], status: str) -> None:
+    (tmp_path / "recovery.ndjson").write_bytes(call_with([MUTANTS[name] for name in mutants], trace_recoveries, 2))
+    verdict = verify(tmp_path / "recovery.ndjson", Options(manifest=RECOVERY, jvms=1))
+    assert verdict.status == status and (mutants or not verdict.never_taken), verdict
+
+
+@pytest.mark.simulations
+def test_many_runs_show_nothing(tmp_path: Path) -> None:
+    ended = CliRunner().invoke(app, ["log-tier", "--seeds=1..20", f"--runs={tmp_path}"])
+    assert ended.exit_code == 0, ended.output
