@@ -27,6 +27,7 @@ BENCHMARKS = (
     "tracing",
     "tombstones",
     "volumes",
+    "log_tier",
 )
 
 

@@ -1,0 +1,206 @@
+"""The log-authoritative tier beside the SQLite engine and SlateDB, as libraries; and beside registers, in a node.
+
+An append of ours is synced to the file log, and then applied. SlateDB writes to a directory, which it does not sync,
+and it opens after a clean stop; ours and SQLite, after a kill. ENTRIES is the size of the recovery. SLATEDB_PYTHON
+names a Python with slatedb; by default, that of `ci/clients/install engines`.
+"""
+
+import asyncio
+import json
+import os
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable
+from contextlib import closing
+from functools import partial
+from pathlib import Path
+
+from impl.archive.directory import open_directory
+from impl.doors import RealClock, RealDisk, RealRandom
+from impl.logtier.log.face import BLIND, Proposal
+from impl.logtier.log.file import SEGMENT_BYTES, Contents, FileLog
+from impl.logtier.service import LogService
+from impl.logtier.settings import MIB, LogSettings
+from impl.logtier.tier import Surroundings
+from impl.model import Ballot, Head, Register
+from impl.storage import engines
+from impl.storage.engine import Batch, Put
+from impl.storage.log.engine import Engine, Row
+from impl.storage.log.files import RealFiles
+from impl.storage.log.pager import Layout
+from impl.storage.memory import Budget
+from integration.cluster import running
+from integration.logged import Logged
+from integration.packages import ROOT
+
+ENTRIES = int(os.environ.get("ENTRIES", "1000000"))
+SHIPPED_MIB = 128
+READS = 5000
+Figures = dict[str, float]
+ROWS = {
+    "appends 1": ("appends of 1 KiB a second, each synced", 1),
+    "appends 64": ("the same, 64 to a sync", 1),
+    "amplification": ("bytes written for each byte, 64 to a sync", 1),
+    "read": ("a hot read, µs of CPU", 1e6),
+    "recovery": (f"recovery with {ENTRIES:,} entries, ms of CPU", 1e3),
+}
+
+
+def key(number: int) -> str:
+    return f"bucket/{number:09}"
+
+
+class Ours:
+    def __init__(self, directory: Path) -> None:
+        self._files = RealFiles(directory / "log"), RealFiles(directory / "hot")
+        self._log, self._engine = Contents(self._files[0], SEGMENT_BYTES), Engine(self._files[1], Layout())
+
+    def write(self, numbers: range, size_bytes: int) -> None:
+        values = [os.urandom(size_bytes) for _ in numbers]
+        seqs = self._log.append([Proposal(1, 0, BLIND, value) for value in values], 2**50)
+        self._engine.apply([Row(key(n), seq, 1, value) for n, seq, value in zip(numbers, seqs, values, strict=True)])
+        if self._engine.is_checkpoint_due:
+            self._engine.pager.checkpoint()
+            self._log.trim(self._log.release(seqs[-1]).lwm)
+
+    def read(self, number: int) -> object:
+        return self._engine.read(key(number), self._engine.state.applied)
+
+    def settle(self) -> None:
+        for _ in range(2):  # the second writes all pages
+            self._engine.pager.checkpoint()
+
+    def close(self) -> None:
+        self._log.trim(self._log.release(2**50).lwm)
+        for files in self._files:
+            files.close()
+
+
+class Sqlite:
+    def __init__(self, directory: Path) -> None:
+        directory.mkdir(exist_ok=True)
+        self._engine = engines.open_engine("sqlite", directory, engines.Opening(RealDisk(), Budget(0)))
+
+    def write(self, numbers: range, size_bytes: int) -> None:
+        heads = (Head(1, False, "etag", size_bytes, "", 0, os.urandom(size_bytes), (), ()) for _ in numbers)
+        registers = (Register(Ballot(1, "n1"), Ballot(1, "n1"), head) for head in heads)
+        self._engine.commit(Batch(puts=[Put(key(n), 0, each) for n, each in zip(numbers, registers, strict=True)]))
+        if self._engine.checkpoint_in_s(None) == 0:
+            self._engine.checkpoint()
+
+    def read(self, number: int) -> object:
+        return self._engine.read_all([key(number)])
+
+    def settle(self) -> None:
+        self._engine.checkpoint()
+
+    def close(self) -> None:
+        self._engine.abandon()
+
+
+def written_bytes() -> int:
+    """By this process, to files."""
+    return int(Path("/proc/self/io").read_text().split("wchar:")[1].split()[0])
+
+
+def seconds(work: Callable[[], object], clock: Callable[[], float] = time.process_time) -> float:
+    began_s = clock()
+    work()
+    return clock() - began_s
+
+
+def of_engine(kind: type[Ours] | type[Sqlite], root: Path) -> Figures:
+    def write(store: Ours | Sqlite, count: int, batch: int, size_bytes: int) -> None:
+        for first in range(0, count, batch):
+            store.write(range(first, first + batch), size_bytes)
+
+    found = {}
+    with closing(kind(root / "appends")) as store:
+        for batch in (1, 64):
+            store.settle()
+            before_bytes, count = written_bytes(), 200 * batch
+            found[f"appends {batch}"] = count / seconds(partial(write, store, count, batch, 1024), time.monotonic)
+        store.settle()
+        found["amplification"] = (written_bytes() - before_bytes) / (count * 1024)
+        found["read"] = seconds(lambda: all(map(store.read, range(READS)))) / READS
+    with closing(kind(root / "recovery")) as store:
+        write(store, ENTRIES, 1000, 100)
+    found["recovery"] = seconds(lambda: kind(root / "recovery").read(0))
+    return found
+
+
+def of_slatedb(root: Path) -> Figures:
+    python = os.environ.get("SLATEDB_PYTHON")
+    if python is None:
+        installed = subprocess.check_output([ROOT / "ci/clients/install", "engines"], text=True).strip()
+        python = f"{installed}/engines/bin/python"
+    script = Path(__file__).with_name("log_tier_slatedb.py")
+    return dict(json.loads(subprocess.check_output([python, "-I", script, root, str(ENTRIES)])))
+
+
+async def shipping(root: Path) -> None:
+    """With the default settings and a directory as the archive: ship parts, and read them on a node without a disk."""
+    clock, random = RealClock(), RealRandom()
+    archive, log = await open_directory(root, clock, random), FileLog(RealFiles(root.with_name("log")), clock)
+
+    def node(name: str) -> LogService:
+        around = Surroundings(log, archive, "", RealFiles(root.with_name(name)), clock, random)
+        return LogService(name, LogSettings(trim_after_s=0.0, ship_every_s=0.0), around, 2**40)
+
+    def requests() -> float:
+        families = (each for each in archive.metrics.collect() if each.name == "amberio_archive_requests")
+        return sum(sample.value for family in families for sample in family.samples)
+
+    first, keys = node("first"), [f"/x/{number}" for number in range(SHIPPED_MIB)]
+    for number, each in enumerate(keys, 1):
+        await first.tier.put(each, os.urandom(MIB))
+        if number % 8 == 0:  # a segment is full
+            await first.tier.now()
+            await first.shipper.elect()
+            await first.shipper.ship()
+    print(f"shipping: {1024 * requests() / SHIPPED_MIB:,.0f} archive requests a GiB")
+    await first.shipper.compact()
+    amplification = archive.metrics.sent_bytes / MIB / SHIPPED_MIB
+    print(f"with one level of compaction: {1024 * requests() / SHIPPED_MIB:,.0f}, and {amplification:.1f} bytes a byte")
+    second, began_s = node("second"), time.process_time()
+    at = await second.tier.now()
+    assert all([await second.tier.read(each, at) for each in keys]) and second.tier.meter.cold_reads == len(keys)
+    ours_s, began_s = time.process_time() - began_s, time.process_time()
+    for run in second.tier.cold.manifest.runs:
+        assert all([chunk async for chunk in (await archive.get(run.name)).chunks])
+    ratio = (time.process_time() - began_s) / ours_s
+    print(f"rehydration: {SHIPPED_MIB * MIB / 1e6 / ours_s:,.0f} MB a second of CPU, {ratio:.2f}× plain downloads")
+    await archive.close()
+
+
+def in_a_node(root: Path) -> None:
+    usual = {name: getattr(LogSettings(), name) for name in ("ship_every_s", "hot_bytes", "fanout", "trim_after_s")}
+    with running(node := Logged(root, 1, settings=usual)):
+        for bucket in ("plain", "logged"):
+            assert node.request(f"PUT /{bucket}").status == 200
+        for method, body in (("PUT", os.urandom(4096)), ("GET", None)):
+            times: dict[str, list[float]] = {"plain": [], "logged": []}
+            for number in range(300):
+                for bucket, taken in times.items():
+                    taken.append(seconds(partial(node.request, f"{method} /{bucket}/{number}", body), time.monotonic))
+            plain, logged = (1000 * sorted(taken)[len(taken) // 2] for taken in times.values())
+            print(f"{method} of 4 KiB, one client: median {logged:.1f} ms, {logged / plain:.2f}× a register's")
+
+
+def main() -> None:
+    """Print a table in Markdown, and some lines."""
+    with tempfile.TemporaryDirectory() as name:
+        roots = {part: Path(name) / part for part in ("ours", "sqlite", "slatedb", "archive", "node")}
+        for root in roots.values():
+            root.mkdir()
+        ours, sqlite = of_engine(Ours, roots["ours"]), of_engine(Sqlite, roots["sqlite"])
+        peers = (sqlite, of_slatedb(roots["slatedb"]))
+        print("| | log tier | SQLite | SlateDB |\n|---|--:|--:|--:|")
+        for row, (title, scale) in ROWS.items():
+            cells = (
+                f"{peer[row] * scale:,.1f} (ours {ours[row] / peer[row]:.2f}×)" if row in peer else "" for peer in peers
+            )
+            print(f"| {title} | {ours[row] * scale:,.1f} | {' | '.join(cells)} |")
+        asyncio.run(shipping(roots["archive"]))
+        in_a_node(roots["node"])
