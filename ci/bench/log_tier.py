@@ -6,6 +6,7 @@ names a Python with slatedb; by default, that of `ci/clients/install engines`.
 """
 
 import asyncio
+import gc
 import json
 import os
 import subprocess
@@ -24,6 +25,7 @@ from impl.logtier.service import LogService
 from impl.logtier.settings import MIB, LogSettings
 from impl.logtier.tier import Surroundings
 from impl.model import Ballot, Head, Register
+from impl.server.main import YOUNG_OBJECTS_MAX
 from impl.storage import engines
 from impl.storage.engine import Batch, Put
 from impl.storage.log.engine import Engine, Row
@@ -126,6 +128,7 @@ def of_engine(kind: type[Ours] | type[Sqlite], root: Path) -> Figures:
         found["read"] = seconds(lambda: all(map(store.read, range(READS)))) / READS
     with closing(kind(root / "recovery")) as store:
         write(store, ENTRIES, 1000, 100)
+    gc.set_threshold(YOUNG_OBJECTS_MAX)  # as in a node
     found["recovery"] = seconds(lambda: kind(root / "recovery").read(0))
     return found
 
@@ -155,7 +158,7 @@ async def shipping(root: Path) -> None:
     first, keys = node("first"), [f"/x/{number}" for number in range(SHIPPED_MIB)]
     for number, each in enumerate(keys, 1):
         await first.tier.put(each, os.urandom(MIB))
-        if number % 8 == 0:  # a segment is full
+        if number % 6 == 0 or number == len(keys):  # a segment is full
             await first.tier.now()
             await first.shipper.elect()
             await first.shipper.ship()

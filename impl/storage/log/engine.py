@@ -184,14 +184,22 @@ class Engine:
         self._heap.extend(places)
 
     def _walk(self) -> Iterator[_Place]:
-        position = self.state.start
-        while position < self.state.end:
-            seq, token, key_bytes, value_bytes = _ROW.unpack(self._bytes(position, position + _ROW.size))
+        """The places of all versions. It reads a page's worth at a time, and skips the rest of large values."""
+        position, end = self.state.start, self.state.end
+        window, window_start = b"", position
+        while position < end:
+            if position + _ROW.size > window_start + len(window):
+                window, window_start = self._bytes(position, min(position + self._page_bytes, end)), position
+            offset = position - window_start + _ROW.size
+            seq, token, key_bytes, value_bytes = _ROW.unpack_from(window, offset - _ROW.size)
             start = position + _ROW.size + key_bytes
-            if seq == 0 or start + value_bytes > self.state.end:
+            if seq == 0 or start + value_bytes > end:
                 raise Corrupt(f"the heap has no version at {position}")
+            key = window[offset : offset + key_bytes]
+            if len(key) < key_bytes:
+                key = self._bytes(start - key_bytes, start)
             position = start + value_bytes
-            yield _Place(self._bytes(start - key_bytes, start).decode(), seq, token, start, position)
+            yield _Place(key.decode(), seq, token, start, position)
 
     def _row(self, place: _Place) -> Row:
         return Row(place.key, place.seq, place.token, self._bytes(place.start, place.end))
