@@ -147,3 +147,20 @@ def test_no_increment_is_lost_and_the_past_stays_while_the_shipper_is_killed(tmp
     nodes.write_run()
     verdict = verify(tmp_path, Options(jvms=1))
     assert verdict.status == "accepted", verdict
+
+
+def test_a_follower_outside_the_cluster_serves_what_it_is_asked_to_have(tmp_path: Path) -> None:
+    settings = {"backend": "server", "address": f"127.0.0.1:{free_ports(1)[0]}"}
+    primary = Logged(tmp_path, 1, settings=settings)
+    (tmp_path / "follower").mkdir()
+    same_archive = {"archive": primary.sections()["archive"]}
+    follower = Logged(tmp_path / "follower", 1, more=same_archive, settings=settings | {"followers": ["n1"]})
+    with primary.log_server(), running(primary):
+        s3 = primary.client()
+        s3.create_bucket(Bucket="logged")
+        s3.put_object(Bucket="logged", Key="shipped", Body=b"old")
+        primary.await_shipped()
+        with running(follower):
+            seq = seq_of(s3.put_object(Bucket="logged", Key="new", Body=b"new"))
+            assert contents(follower.client(min_seq=seq)) == {"new": b"new", "shipped": b"old"}
+            assert follower.status()["role"] == "follower"

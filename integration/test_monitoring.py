@@ -79,6 +79,7 @@ def test_every_query_of_a_dashboard_and_every_metric_of_an_alert_has_data(tmp_pa
     assert len(empty) > 90
     nodes, soak, (port,) = watched(tmp_path), SoakMetrics(), free_ports(1)
     logged = Logged(tmp_path / "logged", 1, more={"monitoring": {"anonymous": ["healthz", "metrics"]}})
+    logged.root.mkdir()
     jobs = {"amberio": [*nodes.ports.values(), *logged.ports.values()], "soak": [port]}
     nodes.allow_rules()
     with prometheus(tmp_path, jobs) as url, running(nodes), running(logged), soak.served(f"127.0.0.1:{port}"):

@@ -36,7 +36,8 @@ def status(session: Session) -> None:
         ("archive", max(found["floor"], 1), found["hwm"], size(found["archive_bytes"])),
     )
     summary = "term {term}, low-water mark {lwm}, {runs} runs in the archive; {node_id} is a {role}".format(**found)
-    session.show(found, table(("where", "from", "to", "size"), rows), summary)
+    shown = [(where, *((first, last) if first <= last else (None, None)), held) for where, first, last, held in rows]
+    session.show(found, table(("where", "from", "to", "size"), shown), summary)
 
 
 @command(app, "log release 1200")

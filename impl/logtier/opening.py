@@ -54,6 +54,7 @@ async def open_service(settings: Settings, node_id: str, locks: ExitStack) -> Lo
             raise ConfigError(f"log.trace_file is {own.trace_file}: {error.strerror}; name a writable file") from None
     files = RealFiles(settings.node(node_id).disks[0].path / HOT_DIRECTORY, is_data_only=own.wal.sync != "fsync")
     ordered = open_log(settings, locks)
-    archive = await open_archive(settings.archive, False, clock, random, RealDisk())
+    # the node's archivist begins a new archive; to us, an empty directory is one that is not mounted
+    archive = await open_archive(settings.archive, True, clock, random, RealDisk())
     around = Surroundings(ordered, archive, settings.archive.key_prefix + own.prefix, files, clock, random, trace)
     return LogService(node_id, own, around, settings.limits.object_bytes_max)

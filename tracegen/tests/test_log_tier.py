@@ -23,12 +23,13 @@ def test_a_mutant_fits_the_source(name: str) -> None:
     assert catalogue.changes_of([MUTANTS[name]])
 
 
+@pytest.mark.deep
 def test_engine_and_log_recover_from_a_crash_after_any_write() -> None:
     states, found = try_crashes(1)
     assert found == [] and states > 500
 
 
-@pytest.mark.deep
+@pytest.mark.simulations
 def test_a_run_is_the_same_each_time_and_tlc_accepts_it(tmp_path: Path) -> None:
     one, other = (RunPlaces(tmp_path / name) for name in ("one", "other"))
     outcome = simulate(5, one)
@@ -38,7 +39,7 @@ def test_a_run_is_the_same_each_time_and_tlc_accepts_it(tmp_path: Path) -> None:
     assert (outcome.found, verdict.status, verdict.never_taken) == ([], "accepted", []), verdict
 
 
-@pytest.mark.deep
+@pytest.mark.simulations
 def test_tlc_refuses_the_trace_of_a_collector_that_ignores_the_fence(tmp_path: Path) -> None:
     arguments = ["log-tier", "--mutant=collection-without-a-fence", f"--runs={tmp_path}"]
     assert CliRunner().invoke(app, arguments).exit_code == 0
@@ -46,7 +47,7 @@ def test_tlc_refuses_the_trace_of_a_collector_that_ignores_the_fence(tmp_path: P
     assert "term <= t" in verify(kept, Options(jvms=1)).refused[0].text
 
 
-@pytest.mark.deep
+@pytest.mark.simulations
 @pytest.mark.parametrize(("mutants", "status"), [([], "accepted"), (["no-undo"], "refused")])
 def test_tlc_judges_the_recoveries_of_the_pager(tmp_path: Path, mutants: list[str], status: str) -> None:
     (tmp_path / "recovery.ndjson").write_bytes(call_with([MUTANTS[name] for name in mutants], trace_recoveries, 2))
