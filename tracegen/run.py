@@ -243,7 +243,7 @@ class _Run:
             self._problems += problems
 
     def look_for_discarded_disks(self, places: RunPlaces) -> None:
-        self._problems += discarded(places.traces, self.injections)
+        self._problems += discarded(places.traces, self.injections, self._scenario.cluster.engine)
 
     def check_tombstone_ages(self, places: RunPlaces) -> None:
         if self._clocks_are_right:

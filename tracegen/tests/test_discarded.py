@@ -20,3 +20,4 @@ def test_a_disk_is_given_up_only_where_a_fault_took_it(nemesis: str, tmp_path: P
     (tmp_path / "n2.7.ndjson").write_text('{"event":"Start"}\n{"event":"Lose","slots":null}\n')
     assert len(discarded(tmp_path, [injection(nemesis, "n2")])) == (nemesis not in TAKES_DISKS)
     assert len(discarded(tmp_path, [injection(nemesis, "n1")])) == 1
+    assert len(discarded(tmp_path, [injection(nemesis, "n2")], "memory")) == (nemesis == "disk_full")
