@@ -5,8 +5,6 @@
 #   docker compose --file ci/compose/six-nodes.yaml kill n1 n2
 #   curl -s http://127.0.0.1:8083/_/api/v1/blobs/videos/one | wc -c
 
-name: amberio-six
-
 x-node: &node
   image: amberio
   environment:
@@ -18,37 +16,37 @@ services:
     <<: *node
     command: ["--config", "/etc/amberio/config.yaml", "--node", "n1"]
     ports: ["127.0.0.1:8081:8080"]
-    volumes: ["n1:/disk", "./coded.yaml:/etc/amberio/config.yaml:ro"]
+    volumes: ["coded-n1:/disk", "./coded.yaml:/etc/amberio/config.yaml:ro"]
   n2:
     <<: *node
     command: ["--config", "/etc/amberio/config.yaml", "--node", "n2"]
     ports: ["127.0.0.1:8082:8080"]
-    volumes: ["n2:/disk", "./coded.yaml:/etc/amberio/config.yaml:ro"]
+    volumes: ["coded-n2:/disk", "./coded.yaml:/etc/amberio/config.yaml:ro"]
   n3:
     <<: *node
     command: ["--config", "/etc/amberio/config.yaml", "--node", "n3"]
     ports: ["127.0.0.1:8083:8080"]
-    volumes: ["n3:/disk", "./coded.yaml:/etc/amberio/config.yaml:ro"]
+    volumes: ["coded-n3:/disk", "./coded.yaml:/etc/amberio/config.yaml:ro"]
   n4:
     <<: *node
     command: ["--config", "/etc/amberio/config.yaml", "--node", "n4"]
     ports: ["127.0.0.1:8084:8080"]
-    volumes: ["n4:/disk", "./coded.yaml:/etc/amberio/config.yaml:ro"]
+    volumes: ["coded-n4:/disk", "./coded.yaml:/etc/amberio/config.yaml:ro"]
   n5:
     <<: *node
     command: ["--config", "/etc/amberio/config.yaml", "--node", "n5"]
     ports: ["127.0.0.1:8085:8080"]
-    volumes: ["n5:/disk", "./coded.yaml:/etc/amberio/config.yaml:ro"]
+    volumes: ["coded-n5:/disk", "./coded.yaml:/etc/amberio/config.yaml:ro"]
   n6:
     <<: *node
     command: ["--config", "/etc/amberio/config.yaml", "--node", "n6"]
     ports: ["127.0.0.1:8086:8080"]
-    volumes: ["n6:/disk", "./coded.yaml:/etc/amberio/config.yaml:ro"]
+    volumes: ["coded-n6:/disk", "./coded.yaml:/etc/amberio/config.yaml:ro"]
 
 volumes:
-  n1: {}
-  n2: {}
-  n3: {}
-  n4: {}
-  n5: {}
-  n6: {}
+  coded-n1: {}
+  coded-n2: {}
+  coded-n3: {}
+  coded-n4: {}
+  coded-n5: {}
+  coded-n6: {}
