@@ -46,7 +46,7 @@ model: .venv/.ready  ## check every bounded model and refute every broken twin (
 	$(BIN)/checker model --spec quota
 	$(BIN)/checker model --spec leases
 	$(BIN)/checker model --deep --spec membership
-	$(BIN)/checker model --spec striping
+	$(BIN)/checker model --deep --spec striping
 	$(BIN)/checker model --spec access
 	$(BIN)/checker model --spec volume
 	$(BIN)/checker model --spec keyrotation

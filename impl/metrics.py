@@ -264,6 +264,9 @@ STRIPES: Final = Counter(
 STRIPES_DAMAGED: Final = Gauge(
     "amberio_stripes_damaged", "Stripes that are not whole at their homes, of the slots that this node repairs."
 )
+STRIPES_UNCHECKED: Final = Gauge(
+    "amberio_stripes_unchecked", "1 from when a node comes or goes until this one has gone through its stripes."
+)
 REPAIR_READ_BYTES: Final = Counter("amberio_repair_read_bytes", "Bytes of shards fetched to rebuild or move others.")
 REPAIR_WRITTEN_BYTES: Final = Counter("amberio_repair_written_bytes", "Bytes of shards that were rebuilt or moved.")
 SCRUB_PASSES: Final = Counter("amberio_scrub_passes", "Finished scrubs of all parts of this node.")

@@ -78,7 +78,7 @@ def test_six_nodes_store_half_as_much_again_and_serve_it_while_any_two_are_down(
     six.kill(first)
     six.kill(second)
     assert six.get(at, "one").body == body
-    assert "rs 4+2, 4 of 6 shards in its weakest stripe, 0 spare" in six.amberio("durability", "one", at=at).out
+    assert "rs 4+2: its weakest stripe has 4 of 6 shards, 0 spare" in six.amberio("durability", "one", at=at).out
     wait_until(lambda: six.total("stripes_damaged") == 2)
     assert_moved(max(map(six.metrics, six._processes), key=lambda text: b"damaged 2" in text), metrics.STRIPES_DAMAGED)
 
@@ -110,6 +110,23 @@ def test_a_node_is_removed_only_once_its_shards_are_elsewhere(six: Coded) -> Non
     for node in ("n6", "n2", "n3"):
         six.kill(node)
     assert {path: six.get("n7", path).body for path in bodies} == bodies
+
+
+def test_a_cluster_is_not_healthy_until_the_shards_of_a_new_disk_are_rebuilt(tmp_path: Path) -> None:
+    bodies = {"rs": {"k": 2, "m": 1}, "repair_bytes_per_s": 500_000}
+    with running(Coded(tmp_path, 3, replication={"total_slots": 1}, more={"bodies": bodies})) as nodes:
+        assert {nodes.put("n1", f"kept/{number}", os.urandom(100_000)).status for number in range(30)} == {201}
+        wait_until(lambda: len(nodes.files("shards")) == 90)
+        nodes.stop("n2")
+        backup = ("backup", "node", tmp_path / "n2.zip", "--conf", nodes.config("n2"), "--node", "n2")
+        assert "--all-stopped" in str(nodes.amberio(*backup)) and nodes.amberio(*backup, "--all-stopped").code == 0
+        shutil.rmtree(nodes.disk("n2"))
+        nodes.start("n2")
+        assert_moved(
+            max(map(nodes.metrics, nodes.names), key=lambda text: b"unchecked 1" in text), metrics.STRIPES_UNCHECKED
+        )
+        nodes.wait_for("healthy")
+        assert len(nodes.files("shards", "n2")) == 30
 
 
 def test_versions_are_converted_and_back_and_clients_see_no_change(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ from impl.config.settings import NodeSettings
 from impl.doors import RealDisk
 from impl.errors import ConfigError
 from impl.storage.engines import ENGINES
-from impl.storage.layout import LOCK, Lock
+from impl.storage.layout import LOCK, STRIPING, Lock
 
 STAGING: Final = "restoring"
 _PLACES: Final = frozenset(kind.place for kind in ENGINES.values() if kind.is_durable)
@@ -52,6 +52,11 @@ def back_up(node: NodeSettings, file: Path, on_file: OnFile) -> None:
             for each in (each for top in _content(disk.path) for each in (top, *top.rglob("*")) if each.is_file()):
                 backup.write(each, f"{number}/{each.relative_to(disk.path)}")
                 on_file(each.stat().st_size)
+
+
+def has_stripes(node: NodeSettings) -> bool:
+    """Has the node ever had to do with erasure coding? Then its copy fits only those that others make at that time."""
+    return any((disk.path / STRIPING).exists() for disk in node.disks)
 
 
 def restore(node: NodeSettings, file: Path, on_file: OnFile) -> None:

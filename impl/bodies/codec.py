@@ -10,6 +10,7 @@ from functools import cache
 from itertools import combinations
 
 from impl.bodies.backends import BACKENDS, Backend, Bytes, Copies
+from impl.errors import InternalError
 from impl.model import Code
 from impl.protocol.striping import groups, tolerance
 
@@ -49,7 +50,7 @@ def undecodable(code: Code) -> tuple[int, ...] | None:
     """A set of lost shards that the code should bear, and its backend does not; None if there is none.
 
     This is a proof: all such sets are tried, on data that is a basis, and the code is linear. It takes a few
-    milliseconds for 8+4, and some seconds for 10+10. Raises ModuleNotFoundError without the backend's library.
+    milliseconds for 8+4, and some seconds for 10+10. Raises InternalError without the backend's library.
     """
     basis = b"".join(bytes(2 * index) + b"\1" + bytes(2 * (code.k - index) - 1) for index in range(code.k))
     shards, data = encode(code, basis), range(code.k)
@@ -88,4 +89,9 @@ def _xor(code: Code, shards: Sequence[Bytes]) -> Bytes:
 
 @cache
 def _backend(name: str, k: int, m: int) -> Backend:
-    return Copies(k, m) if k == 1 else BACKENDS[name](k, m)
+    try:
+        return Copies(k, m) if k == 1 else BACKENDS[name](k, m)
+    except ModuleNotFoundError as error:
+        raise InternalError(
+            f"the backend {name} needs {error.name}, which is missing; pip install {error.name}"
+        ) from None

@@ -7,6 +7,7 @@ import msgspec
 from impl.bodies import codec
 from impl.bodies.backends import BACKENDS
 from impl.config.section import Section
+from impl.errors import InternalError
 from impl.model import SYSTEM_START, Code
 from impl.protocol.striping import WIDTH_MAX, tolerance
 
@@ -81,11 +82,12 @@ def objection(code: Code, nodes: int) -> str:
         return "the groups must be equal; make k a multiple of local"
     least = code.width if code.k == 1 else -(-code.width // tolerance(code))
     if nodes < least:
-        return f"it needs {least} nodes, and is best with {code.width}; the file lists {nodes}: use fewer shards"
+        remedy = "list added nodes too, or use fewer shards" if nodes > 1 else "a single node cannot use a code"
+        return f"it needs {least} nodes, and is best with {code.width}; the file lists {nodes}: {remedy}"
     try:
         lost = codec.undecodable(code)
-    except ModuleNotFoundError as error:
-        return f"the backend {code.backend} needs {error.name}, which is missing; pip install {error.name}"
+    except InternalError as error:
+        return str(error)
     if lost is not None:
         better = f"{LRC_BACKEND} or liberasurecode" if code.local else RS_BACKEND
         return f"the backend {code.backend} cannot decode it without the shards {list(lost)}; use {better}"

@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Final, NamedTuple
 
 from impl.bodies import codec
-from impl.bodies.backends import Bytes
+from impl.bodies.backends import BACKENDS, Bytes
 from impl.errors import BadBytes
 from impl.model import Code, PartRef
 
@@ -63,8 +63,10 @@ def named(name: str) -> tuple[PartRef, int] | None:
         return None
     digest, size_bytes, k, local, m, backend, index = found.groups()
     code = Code(int(k), int(local), int(m), backend)
-    is_code = code.k > 0 and (not code.local or not code.k % code.local)
-    return (PartRef(digest, int(size_bytes), code), int(index)) if is_code and int(index) < code.width else None
+    stripe, at = PartRef(digest, int(size_bytes), code), int(index)
+    is_coded = code.k > 1 and code.m > 0 and backend in BACKENDS and not code.k % (code.local or 1)
+    is_known = (is_coded or code == Code(1, 0, code.m, "")) and at < code.width
+    return (stripe, at) if is_known and name == name_of(stripe, at) else None
 
 
 def split(stripe: PartRef, chunks: Sequence[bytes]) -> list[Shard]:
@@ -101,6 +103,10 @@ def rebuilt(sources: Collection[Shard], wanted: Collection[int]) -> list[Shard]:
     """The wanted shards of a stripe, from others that suffice. Raises BadBytes if they are not the writer's."""
     stripe, _, digests, _ = next(iter(sources))
     known = {shard.number: shard.content for shard in sources}
+    if any(shard.digests != digests for shard in sources):
+        raise BadBytes(f"the shards {sorted(known)} of {stripe_name(stripe)} are not of one writing")
+    if known.keys() >= set(wanted):
+        return [Shard(stripe, at, digests, known[at]) for at in wanted]
     shards = [Shard(stripe, at, digests, each) for at, each in codec.rebuild(code_of(stripe), known, wanted).items()]
     if not all(shard.number in known or _matches(shard) for shard in shards):
         raise BadBytes(f"the shards {sorted(known)} of {stripe_name(stripe)} do not decode to what was written")

@@ -26,9 +26,21 @@ restore_app = group("Restore a node, the cluster's configuration, or a logged bu
 
 
 @command(backup_app, "backup node n1.zip --conf config.yaml --node n1", name="node")
-def back_up_node(file: File, config: Config, node: NodeId = None, as_json: AsJson = False) -> None:
+def back_up_node(
+    file: File,
+    config: Config,
+    node: NodeId = None,
+    all_stopped: Annotated[bool, typer.Option("--all-stopped", help="No node runs until all are copied.")] = False,
+    as_json: AsJson = False,
+) -> None:
     """Copy all disks of a stopped node into a file. Run it on the node's machine."""
-    _copy(node_backup.back_up, load(config, os.environ).node(node), file, as_json)
+    own = load(config, os.environ).node(node)
+    if node_backup.has_stripes(own) and not all_stopped:
+        raise CommandError(
+            "this cluster uses erasure coding, so copies that are made one after the other would not fit together; "
+            "stop all nodes until each is copied, and say so with --all-stopped"
+        )
+    _copy(node_backup.back_up, own, file, as_json)
 
 
 @command(restore_app, "restore node n1.zip --conf config.yaml --node n1", name="node")

@@ -29,7 +29,9 @@ def durability(
         session.show(
             one,
             _line(one.copies),
-            f"survives the loss of {one.survives.nodes} nodes or disks, or of {one.survives.racks} racks",
+            f"survives the loss of {one.survives.nodes} nodes or disks, or of {one.survives.racks} racks"
+            if one.survives.nodes >= 0
+            else "cannot be read from the nodes that answer",
         )
         raise typer.Exit(1 if one.copies.missing or one.copies.lacks_shards else 0)
     found = count_copies(session, wait)
@@ -63,6 +65,9 @@ def count_copies(session: Session, wait_s: float) -> Durability:
 
 def _line(entry: Entry) -> str:
     missing = f"; not on {', '.join(entry.missing)}" if entry.missing else ""
-    of = entry.shards
-    shards = f"; {of.code}, {of.verified} of {of.width} shards in its weakest stripe, {of.spare} spare" if of else ""
+    shards = ""
+    if of := entry.shards:
+        spare = f"{of.spare} spare" if of.survives.nodes >= 0 else "TOO FEW TO READ IT"
+        on = ", ".join(of.holders) or "no node"
+        shards = f"\n  {of.code}: its weakest stripe has {of.verified} of {of.width} shards, {spare}, on {on}"
     return f"{entry.path}: verified on {', '.join(entry.verified) or 'no node'}{missing}{shards}"

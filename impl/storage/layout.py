@@ -27,6 +27,7 @@ from impl.host.private_files import close_to_everybody
 
 DATABASE: Final = "registers.db"
 LOCK: Final = "lock"
+STRIPING: Final = "striping"
 
 
 def replacement(*directories: Path) -> str:

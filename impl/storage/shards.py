@@ -8,7 +8,7 @@ from pathlib import Path
 from impl.bodies import shard
 from impl.doors import Disk
 from impl.errors import BadBytes
-from impl.storage.layout import PartPlaces
+from impl.storage.layout import STRIPING, PartPlaces
 from impl.storage.parts import PartStore
 
 
@@ -28,7 +28,7 @@ class ShardStore(PartStore):
 
     def __init__(self, places: PartPlaces, disk: Disk, has_room: Callable[[int], bool]) -> None:
         super().__init__(_Beside(places), disk, has_room)
-        self._marker = places.parts(0).parents[2] / "striping"
+        self._marker = places.parts(0).parents[2] / STRIPING
         self.is_used = disk.size_bytes(self._marker) is not None
         """Has this node ever had anything to do with stripes?"""
 

@@ -22,10 +22,11 @@ VARIABLES
     admitted,   \* [Replica -> the copies that it counted for its head]
     rebuilt,    \* [Repairer -> the shards that it has computed]
     collected,  \* the copies that were deleted as garbage, and not stored since
-    losses,     \* how many disks were lost, and shards have rotted
+    faults,     \* how many disks were lost, and shards have rotted
+    losses,     \* how many of those since the stripe was last whole
     spare       \* how many losses the stripe was promised to survive
 
-ghosts == <<collected, losses, spare>>
+ghosts == <<collected, faults, losses, spare>>
 own == <<writer, admitted, rebuilt, ghosts>>
 
 Code == [k |-> K, local |-> Local, m |-> M]
@@ -44,13 +45,14 @@ MCInit ==
     /\ admitted = [r \in Replica |-> {}]
     /\ rebuilt = [t \in Repairer |-> {}]
     /\ collected = {}
+    /\ faults = 0
     /\ losses = 0
 
 Write ==
     \/ /\ writer \in {"idle", "storing"}
        /\ \E s \in Home \ Of("writer", seen) : StoreShard("writer", s) /\ collected' = collected \ {s}
        /\ writer' = "storing"
-       /\ UNCHANGED <<admitted, rebuilt, losses, spare>>
+       /\ UNCHANGED <<admitted, rebuilt, faults, losses, spare>>
     \/ /\ writer = "storing"
        /\ StoreStripe("writer", Code, Of("writer", seen))
        /\ writer' = "proposed"
@@ -59,7 +61,7 @@ Write ==
        /\ 2 * Cardinality(named) > Cardinality(Replica)
        /\ writer' = "acknowledged"
        /\ spare' = Min(Tolerance(Code), 1)
-       /\ UNCHANGED <<vars, admitted, rebuilt, collected, losses>>
+       /\ UNCHANGED <<vars, admitted, rebuilt, collected, faults, losses>>
 
 (* The proposal may arrive at any time, and again.  So the coordinator's   *)
 (* crash is any behaviour in which it takes no further step.               *)
@@ -84,7 +86,7 @@ Overwrite(r) ==
     /\ Unname(r)
     /\ admitted' = [admitted EXCEPT ![r] = {}]
     /\ spare' = 0
-    /\ UNCHANGED <<writer, rebuilt, collected, losses>>
+    /\ UNCHANGED <<writer, rebuilt, collected, faults, losses>>
 
 Collect(t) ==
     \/ /\ IsPatient => writer = "acknowledged"
@@ -92,7 +94,7 @@ Collect(t) ==
     \/ /\ Of(t, marks) # {}
        /\ \E r \in Replica : DenyStripe(t, r) /\ UNCHANGED own
     \/ /\ \E s \in disk : CollectShard(t, s, Replica) /\ collected' = collected \cup {s}
-       /\ UNCHANGED <<writer, admitted, rebuilt, losses, spare>>
+       /\ UNCHANGED <<writer, admitted, rebuilt, faults, losses, spare>>
 
 Repair(t) ==
     \/ /\ rebuilt[t] = {}
@@ -101,8 +103,8 @@ Repair(t) ==
               /\ rebuilt' = [rebuilt EXCEPT ![t] = {i}]
        /\ UNCHANGED <<writer, admitted, ghosts>>
     \/ /\ Of(t, seen) = {}
-       /\ \E i \in rebuilt[t], n \in Node : StoreShard(t, <<n, i>>)
-       /\ UNCHANGED own
+       /\ \E i \in rebuilt[t], n \in Node : StoreShard(t, <<n, i>>) /\ collected' = collected \ {<<n, i>>}
+       /\ UNCHANGED <<writer, admitted, rebuilt, faults, losses, spare>>
 
 Retire(t) ==
     /\ \/ \E s \in disk : s[2] \in Moved /\ Of(t, marks) = {} /\ MarkShard(t, s)
@@ -112,19 +114,26 @@ Retire(t) ==
     /\ UNCHANGED own
 
 Lose ==
-    /\ losses < LossesMax
+    /\ faults < LossesMax
     /\ \E s \in disk : LoseDisk(s[1]) \/ Rot(s)
+    /\ faults' = faults + 1
     /\ losses' = losses + 1
     /\ UNCHANGED <<writer, admitted, rebuilt, collected, spare>>
 
-(* Once the stripe is whole, it bears as much as its code does.            *)
+(* Once the stripe is whole, it bears as much as its code does, again.     *)
+(* Losses still count while a deletion is under way, as that may rest on   *)
+(* a copy that has been lost since.                                        *)
 BeWhole ==
     /\ writer = "acknowledged" /\ spare > 0 /\ Home \subseteq Good
     /\ spare' = Tolerance(Code)
-    /\ UNCHANGED <<vars, writer, admitted, rebuilt, collected, losses>>
+    /\ losses' = IF marks = {} THEN 0 ELSE losses
+    /\ UNCHANGED <<vars, writer, admitted, rebuilt, collected, faults>>
 
 Next ==
     \/ Write \/ Lose \/ BeWhole
+    \/ \E n \in Node : Crash(n) /\ UNCHANGED own
+    \/ /\ \E s \in collected : Reappear({s}) /\ collected' = collected \ {s}
+       /\ UNCHANGED <<writer, admitted, rebuilt, faults, losses, spare>>
     \/ \E r \in Replica : Accept(r) \/ Overwrite(r)
     \/ \E t \in Collector : Collect(t)
     \/ \E t \in Repairer : Repair(t)

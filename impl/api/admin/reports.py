@@ -149,6 +149,10 @@ class Figures:
             yield f"{behind} slots are being recovered from other nodes"
         if lost := self.total(metrics.REGISTERS_LOST):
             yield f"{lost} corrupt registers are not recovered yet"
+        if damaged := self.total(metrics.STRIPES_DAMAGED):
+            yield f"{damaged} stripes lack shards"
+        elif self.total(metrics.STRIPES_UNCHECKED):
+            yield "a node has come or gone, and the stripes are not checked yet"
         if lag is not None and lag.trouble is not None:
             yield f"the archive does not answer: {lag.trouble}"
 

@@ -108,3 +108,17 @@ def test_a_rebuilt_shard_is_compared_with_what_the_writer_computed() -> None:
     lying = shards[4]._replace(content=bytes(16))
     with pytest.raises(BadBytes, match="do not decode to what was written"):
         shard.rebuilt([*shards[1:4], lying], [0])
+
+
+def test_shards_of_two_writings_are_not_put_together() -> None:
+    stripe = stripe_of(CODES[0], b"a" * 64)
+    right, forged = shard.split(stripe, [b"a" * 64]), shard.split(stripe, [b"b" * 64])
+    with pytest.raises(BadBytes, match="not of one writing"):
+        shard.rebuilt([forged[0], *right[1:4]], range(4))
+
+
+@pytest.mark.parametrize(
+    "end", ["4-0-2-other.0", "4-0-2-zfec.6", "4-0-2-zfec.01", "0-0-2-.0", "5-2-2-zfec.0", "1-0-2-zfec.0"]
+)
+def test_a_name_with_a_code_that_there_is_not_is_no_shard(end: str) -> None:
+    assert shard.named(f"{'0' * 64}.9.4-0-2-zfec.5") and not shard.named(f"{'0' * 64}.9.{end}")

@@ -7,7 +7,8 @@ eviction is on. A node keeps a slot on one disk, so losses of disks and of nodes
 Of a coded body, every shard is read instead. Such an object survives what both its head and its weakest stripe do.
 """
 
-from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+import asyncio
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -37,13 +38,14 @@ class Survives(msgspec.Struct, frozen=True):
 class Shards(msgspec.Struct, frozen=True):
     """The weakest stripe of an object: `verified` of its `width` shards are intact, `spare` more than its data has.
 
-    `survives` is the least of all its stripes.
+    They are on the nodes `holders`. `survives` is the least of all its stripes.
     """
 
     code: str
     width: int
     verified: int
     spare: int
+    holders: tuple[str, ...]
     survives: Survives
 
 
@@ -158,6 +160,7 @@ class Ledger:
 
     async def _shards(self, slot: int, stripes: Sequence[PartRef]) -> Shards:
         racks = {member.node: member.rack for member in self._epochs.current.members}
+        domains: tuple[Callable[[str], str], ...] = (str, racks.__getitem__)
         found = []
         for stripe in stripes:
             code = code_of(stripe)
@@ -165,8 +168,10 @@ class Ledger:
                 copies = copies_in(await self._holders.survey(slot, stripe, verifies=True))
             await self._throttle.spend(stripe.size_bytes)
             verified = len({index for _, index in copies})
-            losses = Survives(striping.survives(code, copies), striping.survives(code, copies, racks.__getitem__))
-            found.append(Shards(str(code), code.width, verified, verified - code.k, losses))
+            # in a thread, as wide codes with local groups take long
+            losses = [await asyncio.to_thread(striping.survives, code, copies, of) for of in domains]
+            holders = tuple(sorted({node for node, _ in copies}))
+            found.append(Shards(str(code), code.width, verified, verified - code.k, holders, Survives(*losses)))
         weakest = min(found, key=lambda each: each.verified - each.width)
         return msgspec.structs.replace(weakest, survives=_weakest([each.survives for each in found]))
 

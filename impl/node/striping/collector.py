@@ -27,6 +27,9 @@ SLOTS_AT_ONCE: Final = 64
 ASKS_MAX: Final = 50_000
 """Stripes in one call, for which a replica reads all its registers once."""
 
+MARKS_MAX: Final = 100_000
+"""Shards that may wait for the end of their grace period; further garbage waits for them."""
+
 Denials = dict[str, str]
 """The replicas that have no use for a stripe, with their trace events."""
 
@@ -149,14 +152,15 @@ class Collector:
                 )
         answers, listed_s = await self._garbage.among(list(asks.values()))
         denials = dict(zip(asks, answers, strict=True))
-        for key, mark in marks.items():
+        for key in keys:
             denied = denials.get(key, {})  # any other file was left by an interrupted write
-            if denied is None and mark is not None:
-                self._own.unmark(mark)
-            elif denied is not None and key not in self._own.marks:
-                self._own.mark(key)
+            if denied is None:
+                continue  # a mark stays, as a replica may only have been down: to accept a head would have removed it
+            if key not in self._own.marks:
+                if len(self._own.marks) < MARKS_MAX:
+                    self._own.mark(key)
             # the record of an upload's part is written without a check, so what is known of those must be recent
-            elif denied is not None and key in due and self._clock.monotonic_s() - listed_s <= self._grace_s() / 2:
+            elif key in due and self._clock.monotonic_s() - listed_s <= self._grace_s() / 2:
                 await self._collect(due[key], denied)
 
     async def _collect(self, mark: Mark, denied: Denials) -> None:

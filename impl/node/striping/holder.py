@@ -6,7 +6,7 @@ change only on the event loop.
 """
 
 import asyncio
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import asynccontextmanager
 from itertools import count
@@ -24,9 +24,9 @@ from impl.storage.face import Health
 from impl.storage.shards import ShardStore
 from impl.trace import Tracer
 
-MARKS_MAX: Final = 100_000
-STATS_MAX: Final = 256
-"""With more names than this to look for, listing the directory first is cheaper."""
+UNREADABLE_MAX: Final = 100_000
+STATS_MAX: Final = 32
+"""With more stripes than this to look for, listing the directory first is cheaper."""
 
 Key = tuple[int, str]
 """A shard's slot and name."""
@@ -105,7 +105,7 @@ class Holder:
         The latter stays until it is replaced, as the fault may pass; it is only not reported as being here.
         """
         self._totals.shards["rotten"] += 1
-        if len(self._unreadable) < MARKS_MAX:
+        if len(self._unreadable) < UNREADABLE_MAX:
             self._unreadable.add((slot, name))
         if found := shard.named(name):
             self.on_damage(slot, found[0])
@@ -113,14 +113,13 @@ class Holder:
     async def find(self, asks: Sequence[Ask], *, verifies: bool) -> list[Found]:
         """Which shards of these stripes are here, and would survive a power cut. All asks are of one slot."""
         slot = asks[0].slot
-        asked = [
-            {shard.name_of(ask.stripe, at): at for at in ask.indexes or range(shard.code_of(ask.stripe).width)}
-            for ask in asks
-        ]
-        names = [name for each in asked for name in each if shard.NAME.fullmatch(name)]
+        self._check_disk(slot)
+        if len(asks) > STATS_MAX:
+            asked = await asyncio.to_thread(_among, asks, await self._files.names([slot]))
+        else:
+            asked = [_all_names(ask) for ask in asks]
+        names = [name for each in asked for name in each]
         async with self._relying(slot, names if asks[0].task else ()):
-            if len(names) > STATS_MAX:
-                names = sorted({name for _, name in await self._files.names([slot])}.intersection(names))
             here = set(names).difference(await self._files.missing(slot, names))
             if verifies:
                 here = {name for name in sorted(here) if await self._is_good(slot, name)}
@@ -134,8 +133,8 @@ class Holder:
         return Listed(await self._files.names([slot for slot in slots if slot not in failed]), failed)
 
     def mark(self, key: Key) -> Mark | None:
-        """Mark a file for a new task; None while it is relied on, or too many are marked."""
-        if key in self._relied_on or key in self._deleting or len(self.marks) >= MARKS_MAX + (key in self.marks):
+        """Mark a file for a new task; None while it is relied on."""
+        if key in self._relied_on or key in self._deleting:
             return None
         task, event = self.new_task(), ""
         if found := shard.named(key[1]):
@@ -193,6 +192,21 @@ class Holder:
     def _check_disk(self, slot: int) -> None:
         if not 0 <= slot < len(self._topology.groups) or not self._health.is_serving(slot):
             raise DiskFailed(f"{self._topology.node_id} has no disk in service for slot {slot}")
+
+
+def _all_names(ask: Ask) -> dict[str, int]:
+    """The name and index of each shard that is asked for; none that another node has made up."""
+    indexes = ask.indexes or range(shard.code_of(ask.stripe).width)
+    return {name: at for at in indexes if shard.NAME.fullmatch(name := shard.name_of(ask.stripe, at))}
+
+
+def _among(asks: Sequence[Ask], files: Sequence[Key]) -> list[dict[str, int]]:
+    """The same for many stripes, and only of the files that there are."""
+    here: dict[PartRef, dict[str, int]] = defaultdict(dict)
+    for _, name in files:
+        if found := shard.named(name):
+            here[found[0]][name] = found[1]
+    return [{name: at for name, at in here[ask.stripe].items() if at in (ask.indexes or (at,))} for ask in asks]
 
 
 def traced(slot: int, stripe: PartRef) -> str:

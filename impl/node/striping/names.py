@@ -84,6 +84,8 @@ class Names:
         With `may_be_lost`, a stripe that no node can give any more is not required.
         """
         for ask in await self._undecodable(asks):
+            if source is None and not may_be_lost:
+                raise NotReady(f"too few nodes have confirmed their shards of part {ask.stripe.digest}")
             try:
                 await self._stripes.read(ask.slot, ask.stripe, range(ask.stripe.size_bytes), source)
             except AmberioError as error:
@@ -152,19 +154,16 @@ class Names:
             for copies, found in zip(seen, answer, strict=True) if isinstance(answer, list) else ():
                 copies.update({(node, index): found.event for index in found.indexes})
 
-        def short() -> list[Ask]:
-            return [
-                ask
-                for ask, copies in zip(asks, seen, strict=True)
-                if not is_decodable(shard.code_of(ask.stripe), (index for _, index in copies))
-            ]
+        def is_short(at: int) -> bool:
+            code = shard.code_of(asks[at].stripe)
+            return len(seen[at]) < code.k or not is_decodable(code, (index for _, index in seen[at]))
 
         codes = dict.fromkeys(shard.code_of(ask.stripe) for ask in asks)
         homes = dict.fromkeys(node for code in codes for node in self._homes.of(asks[0].slot, code).nodes)
         others = [node for node in self._holders.nodes if node not in homes]
-        pending = [asyncio.create_task(find(node)) for node in homes]
+        pending, left = [asyncio.create_task(find(node)) for node in homes], list(range(len(asks)))
         try:
-            while (left := short()) and (pending or others):
+            while (left := list(filter(is_short, left))) and (pending or others):
                 timeout_s = HEDGE_S if others else None
                 if (
                     not pending
@@ -175,14 +174,14 @@ class Names:
         finally:
             for task in pending:
                 task.cancel()
-        for ask, copies in zip(asks, seen, strict=True) if self._tracer.enabled else ():
-            if ask.task is not None and ask not in left:
+        for at, (ask, copies) in enumerate(zip(asks, seen, strict=True)) if self._tracer.enabled else ():
+            if ask.task is not None and not is_short(at):
                 stripe, cause = traced(ask.slot, ask.stripe), causes(*copies.values())
                 code, counted = shape(ask.stripe), tuple(copies)
                 self._tracer.emit(
                     events.AdmitStripe(stripe=stripe, task=ask.task, cause=cause, code=code, counted=counted)
                 )
-        return left
+        return [asks[at] for at in left]
 
     def _trace(
         self,

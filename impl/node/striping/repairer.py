@@ -29,12 +29,14 @@ from impl.node.striping.schedule import Schedule
 from impl.node.striping.totals import Totals
 from impl.node.topology import Topology
 from impl.protocol import stripe_events as events
-from impl.protocol.striping import Copy, plan, survives
+from impl.protocol.striping import Copy, is_decodable, plan, survives
 from impl.trace import Tracer
 
 SLOTS_AT_ONCE: Final = 16
 REPAIRS_AT_ONCE: Final = 4
 HINTS_MAX: Final = 10_000
+SPARES_MAX: Final = 3
+"""Stripes that survive this many losses are equally safe; to count further takes exponential time."""
 
 log = structlog.get_logger(__name__)
 
@@ -113,7 +115,7 @@ class Repairer:
                 todo = plan(code, self._homes.of(slot, code).nodes, copies)
                 able = [node for node, _ in todo.missing if node in listings and slot not in listings[node].failed]
                 if able or (todo.surplus and not todo.missing):
-                    damaged.append((survives(code, copies), (slot, stripe)))
+                    damaged.append((survives(code, copies, at_most=SPARES_MAX), (slot, stripe)))
                     found += 1
                 elif todo.missing:
                     waiting += 1
@@ -146,6 +148,8 @@ class Repairer:
         copies = copies_in(held)
         todo = plan(code, self._homes.of(slot, code).nodes, copies)
         missing = [copy for copy in todo.missing if copy[0] in held]
+        if len(held) < len(self._holders.nodes) and not is_decodable(code, (index for _, index in copies)):
+            return False  # a node that has not answered may have the rest
         try:
             if missing:
                 await self._rebuild(slot, stripe, copies, missing)

@@ -20,10 +20,16 @@ class Schedule:
         self._ended_s = 0.0
         self._failures = 0
         self._cluster: object = None
+        self._passed: object = None
+
+    @property
+    def is_behind(self) -> bool:
+        """Has a node come or gone since the last finished pass began?"""
+        return self._passed != self._now()
 
     async def run_if_due(self, one_pass: Callable[[], Awaitable[bool]]) -> None:
         """`one_pass` returns False if it has left work that a second try may get done."""
-        cluster = self._topology.epoch, [self._liveness.status(node) for node in self._topology.others]
+        cluster = self._now()
         if cluster == self._cluster and self._clock.monotonic_s() - self._ended_s < self._wait_s:
             return
         self._failures = 1 + (self._failures if cluster == self._cluster else 0)
@@ -31,6 +37,10 @@ class Schedule:
         try:
             if await one_pass():
                 self._failures = 0
+            self._passed = cluster
         finally:
             again_s = self._again_s * 2 ** min(self._failures - 1, 20) if self._failures else self._every_s
             self._wait_s, self._ended_s = min(again_s, self._every_s), self._clock.monotonic_s()
+
+    def _now(self) -> object:
+        return self._topology.epoch, [self._liveness.status(node) for node in self._topology.others]

@@ -84,7 +84,9 @@ class Stripes:
         gathering = Gathering(self._holders, slot, stripe, _at_home(self._homes.of(slot, code).nodes))
         shards = list((await gathering.run(wanted)).values())
         self._totals.stripes.update(read=1, hedged=int(gathering.was_hedged))
-        if [each.number for each in shards] != list(wanted):
+        if [each.number for each in shards] == list(wanted):
+            shards = shard.rebuilt(shards, wanted)  # nothing to decode: this only compares their headers
+        else:
             self._totals.stripes["decoded"] += 1
             shards = await asyncio.to_thread(shard.rebuilt, shards, wanted)
             if gathering.has_missed:

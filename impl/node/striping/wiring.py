@@ -76,13 +76,15 @@ class Striping:
         def schedule() -> Schedule:
             return Schedule(topology, liveness, clock, every_s=healing.parts_every_s, again_s=LOOK_S)
 
+        repairs = schedule()
+        totals.is_unchecked = lambda: self._is_started and self._may_repair() and repairs.is_behind
         garbage, pace = (
             Garbage(holders, serving.lister, epochs, clock),
             Pace(clock, common.settings.bodies.repair_bytes_per_s),
         )
         self._collector = Collector(holders, garbage, homes, epochs, totals, clock=clock, grace_s=grace_s)
         self._repairer = Repairer(
-            topology, holders, homes, garbage, totals, schedule=schedule(), pace=pace, liveness=liveness, tracer=tracer
+            topology, holders, homes, garbage, totals, schedule=repairs, pace=pace, liveness=liveness, tracer=tracer
         )
         self._holder.on_damage = self._repairer.hint
         converter = Converter(
@@ -140,10 +142,15 @@ class Striping:
         reports = [report for report in answers.values() if report.epoch == now.epoch]
         if len({slot for report in reports for slot in report.slots}) < len(now.groups):
             raise NotReady("moving and rebuilding shards")
-        if left := sum(report.left for report in reports):
-            raise NotReady(f"{left} stripes lack shards at their new homes")
-        if silent := [node for node in now.nodes("leaving") if any(node in report.silent for report in reports)]:
-            raise NotReady(f"waiting until {', '.join(silent)} can hand over shards; if it is gone, declare it dead")
+        silent = [node for node in now.serving if any(node in report.silent for report in reports)]
+        left = sum(report.left for report in reports)
+        if silent and (left or set(silent) & set(now.nodes("leaving"))):
+            raise NotReady(
+                f"shards cannot be moved while {', '.join(silent)} is down or has a failed disk; start it, replace the "
+                "disk, or declare it dead"
+            )
+        if left:
+            raise NotReady(f"{left} stripes lack shards at their new homes; the nodes' logs say why")
 
     # -- for other nodes (impl/cluster/serving.py)
 
@@ -184,10 +191,11 @@ class Striping:
             for task in self.tasks if self._common.settings.healing.enabled else self.tasks[:1]:
                 task.start()
 
+    def _may_repair(self) -> bool:
+        is_wanted = self._common.settings.healing.enabled or not self._common.record.epochs.current.is_settled
+        return is_wanted and self._common.topology.is_serving
+
     async def _repair(self) -> None:
-        common = self._common
-        await common.shards.record_use()
-        if common.topology.is_serving and (
-            common.settings.healing.enabled or not common.record.epochs.current.is_settled
-        ):
+        await self._common.shards.record_use()
+        if self._may_repair():
             await self._repairer.look()

@@ -62,9 +62,9 @@ SMALL: Final[Mapping[str, Mapping[str, tuple[int, ...]]]] = {
     "impl.node.request.lent_part": {"PIECE_BYTES": _PIECE},
     "impl.node.request.lister": {"READS_AT_ONCE_MAX": _AT_ONCE, "SCAN_LIMIT_MAX": _PAGE},
     "impl.node.request.read_repair": {"NOTICES_MAX": _AT_ONCE, "HEALING_MAX": _AT_ONCE},
-    "impl.node.striping.collector": {"SLOTS_AT_ONCE": _SLOTS, "ASKS_MAX": (8,)},
+    "impl.node.striping.collector": {"SLOTS_AT_ONCE": _SLOTS, "ASKS_MAX": (8,), "MARKS_MAX": (40,)},
     "impl.node.striping.converter": {"PAGE": _PAGE, "PARTS_AT_ONCE": _AT_ONCE},
-    "impl.node.striping.holder": {"MARKS_MAX": (40,), "STATS_MAX": _PAGE},
+    "impl.node.striping.holder": {"STATS_MAX": (0, 1)},
     "impl.node.striping.names": {"PAGE": _PAGE},
     "impl.node.striping.repairer": {"SLOTS_AT_ONCE": _PAGE, "REPAIRS_AT_ONCE": _AT_ONCE, "HINTS_MAX": _AT_ONCE},
     "impl.node.upkeep.garbage_collector": {
