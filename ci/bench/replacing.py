@@ -47,29 +47,33 @@ def _beside_a_light_client(nodes: Changing) -> None:
     with under_load(nodes, ("n1", "n2"), THINK_S) as after:
         time.sleep(QUIET_S)
     for name, took_s in (("before, on two replicas", before), ("during", during), ("after, on three", after)):
-        print(
-            f"a write and a read {name}: median {statistics.median(took_s) * 1000:.1f} ms, "
-            f"p99 {_p99(took_s) * 1000:.1f} ms; during the move {_p99(during) / _p99(took_s):.1f} times that"
-        )
+        median_ms, p99_ms = statistics.median(took_s) * 1000, _p99(took_s) * 1000
+        print(f"a write and a read {name}: median {median_ms:.1f} ms, p99 {p99_ms:.1f} ms")
+    print(f"p99 during / before: {_p99(during) / _p99(before):.1f}; during / after: {_p99(during) / _p99(after):.1f}")
 
 
 def _beside_busy_clients(nodes: Changing) -> None:
     _replace_paused(nodes, "n4", "n5")
     _set_paused(nodes, is_paused=False)
-    while not nodes.request("GET /_admin/v1/membership").json["slots_moving"]:
+    while not (copied := _copied(nodes)):
         time.sleep(0.1)
     numbers, written = count(), {True: 0, False: 0}
     for is_paused in (True, False, False, True) * (TURNS // 2):
         _set_paused(nodes, is_paused=is_paused)
         written[is_paused] += asyncio.run(_write_for(nodes.ports["n1"], numbers))
     paused, moving = (written[is_paused] / (TURNS * TURN_S) for is_paused in (True, False))
-    status = nodes.request("GET /_admin/v1/membership").json
-    if not status["slots_moving"]:
+    if not nodes.request("GET /_admin/v1/membership").json["slots_moving"]:
         raise SystemExit("bench: the second move has ended too soon; use more OBJECTS")
     print(
         f"{CONNECTIONS} busy writers: {paused:,.0f} a second while the move is paused, {moving:,.0f} while it runs "
-        f"({moving / paused - 1:+.0%}); it has copied {status['members'][-1]['progress']['paths']:,} objects"
+        f"({moving / paused - 1:+.0%}); it has copied {_copied(nodes) - copied:,} objects meanwhile"
     )
+
+
+def _copied(nodes: Changing) -> int:
+    """How many paths the newest member has copied."""
+    progress = nodes.request("GET /_admin/v1/membership").json["members"][-1]["progress"]
+    return int(progress["paths"]) if progress else 0
 
 
 def _replace_paused(nodes: Changing, old: str, new: str) -> None:
