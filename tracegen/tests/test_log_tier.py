@@ -40,11 +40,11 @@ def test_a_run_is_the_same_each_time_and_tlc_accepts_it(tmp_path: Path) -> None:
 
 
 @pytest.mark.simulations
-def test_tlc_refuses_the_trace_of_a_collector_that_ignores_the_fence(tmp_path: Path) -> None:
-    arguments = ["log-tier", "--mutant=collection-without-a-fence", f"--runs={tmp_path}"]
+def test_tlc_refuses_the_trace_of_a_shipper_that_ignores_the_fence(tmp_path: Path) -> None:
+    arguments = ["log-tier", "--mutant=no-term", f"--runs={tmp_path}"]
     assert CliRunner().invoke(app, arguments).exit_code == 0
     (kept,) = tmp_path.iterdir()
-    assert "term <= t" in verify(kept, Options(jvms=1)).refused[0].text
+    assert ".term <= t" in verify(kept, Options(jvms=1)).refused[0].text
 
 
 @pytest.mark.simulations
