@@ -105,6 +105,7 @@ def test_no_client_can_write_over_the_archive_of_the_log(node: Logged) -> None:
     assert node.json("log", "drill")["problems"] == []
 
 
+@pytest.mark.deep
 def test_the_metrics_move(node: Logged) -> None:
     s3 = node.client()
     for round in range(4):
