@@ -77,6 +77,41 @@ def test_rot_in_the_hot_tier_is_healed_and_rot_in_the_archive_is_reported(tmp_pa
         assert_moved(node.request("GET /_metrics").body, metrics.LOG_REBUILDS, metrics.LOG_DRILL_PROBLEMS)
 
 
+@pytest.mark.parametrize("is_stale", [False, True], ids=["lost", "stale"])
+def test_the_runs_outlive_a_manifest_that_does_not_name_them(tmp_path: Path, is_stale: bool) -> None:
+    def manifest() -> dict[Path, bytes]:
+        return {file: file.read_bytes() for file in (tmp_path / "archive").rglob("manifest*")}
+
+    def restart_with(files: dict[Path, bytes]) -> None:
+        for file in manifest():
+            file.unlink()
+        for file, content in files.items():
+            file.write_bytes(content)
+        node.start("n1")
+
+    with running(node := Logged(tmp_path, 1, settings={"fanout": 64})):
+        s3, written = node.client(), {"key": os.urandom(300_000)}
+        s3.create_bucket(Bucket="logged")
+        node.await_shipped()
+        s3.put_object(Bucket="logged", Key="key", Body=written["key"])
+        node.await_shipped()
+        wait_until(lambda: node.status()["purged"] > 1)
+        node.kill("n1")
+        before_compaction = manifest()
+        node.settings = {"fanout": 2}
+        node.start("n1")
+        wait_until(lambda: node.status()["runs"] <= 2 and not any((tmp_path / "archive").rglob("segment-0000000001-*")))
+        node.kill("n1")
+        runs, newest = list((tmp_path / "archive").rglob("level-*")), manifest()
+        node.settings = {"fanout": 64}  # or it would fail to compact the missing runs, and get no further
+        restart_with(before_compaction if is_stale else {})
+        wait_until(lambda: "no run is deleted" in node.log("n1") or not all(map(Path.exists, runs)))
+        assert runs and all(map(Path.exists, runs))
+        node.kill("n1")
+        restart_with(newest)
+        assert contents(s3) == written
+
+
 @contextlib.contextmanager
 def three_nodes(root: Path, backend: str) -> Iterator[tuple[Logged, int | None]]:
     """A cluster in which n3 is a follower, and the process id of its log if that is ours."""

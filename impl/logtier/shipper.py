@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from impl.errors import AmberioError, LogGap
+from impl.errors import AmberioError, LogGap, NotInArchive
 from impl.logtier import heads
 from impl.logtier.cold import compaction
 from impl.logtier.cold.manifest import Manifest, Run
@@ -77,10 +77,21 @@ class Shipper:
                 await self._replace(writer, runs, runs[0].level + 1, self._tier.cold.merged(runs), lambda row: True)
             progress = (writer.term, self._tier.meter.compactions + self._tier.meter.shipping_errors)
             if progress != self._collected:
+                await self._check_manifest()
                 await writer.collect()
                 self._collected = progress
             if not runs:
                 return
+
+    async def _check_manifest(self) -> None:
+        """Raises LogGap if the manifest was lost, or is an old copy: the runs that it does not name are no garbage."""
+        tier, manifest = self._tier, self._tier.cold.manifest
+        if manifest.hwm < (shipped := max(tier.applier.marks.trimmed, tier.hot.state.purged)):
+            raise LogGap(f"the manifest ends at {manifest.hwm}, before {shipped}; no run is deleted meanwhile")
+        try:
+            await tier.cold.load_indexes(manifest.runs)
+        except NotInArchive as error:
+            raise LogGap(f"the manifest names a run that is missing ({error}); no run is deleted meanwhile") from None
 
     async def _ship_some(self, writer: Writer) -> bool:
         tier, now_s = self._tier, self._around.clock.monotonic_s()
