@@ -9,6 +9,7 @@ import pytest
 
 from impl.doors import RealClock
 from impl.errors import LogUnavailable
+from impl.logtier.log import remote
 from impl.logtier.log.face import BLIND, CONFLICT, FULL, Fetched, Log, Marks, Proposal
 from impl.logtier.log.file import FileLog
 from impl.logtier.log.redis import RedisLog
@@ -142,7 +143,10 @@ def test_only_an_empty_log_can_be_seeded(backend: str, tmp_path: Path) -> None:
     play(backend, tmp_path, seed, use)
 
 
-def test_rot_in_the_middle_of_a_file_log_is_not_taken_for_its_end(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("offset", "rot"), [(20, b"?"), (8, b"\1"), (11, b"\x7f"), (8, bytes(20))], ids=["body", "short", "long", "zeros"]
+)
+def test_rot_in_the_middle_of_a_file_log_is_not_taken_for_its_end(tmp_path: Path, offset: int, rot: bytes) -> None:
     async def write(log: Log) -> None:
         await log.append(blind(1), ROOM)
         await log.append(blind(2), ROOM)
@@ -153,8 +157,11 @@ def test_rot_in_the_middle_of_a_file_log_is_not_taken_for_its_end(tmp_path: Path
 
     play("file", tmp_path, write)
     (file,) = tmp_path.iterdir()
-    file.write_bytes(file.read_bytes().replace(b"payload 1", b"payload 3"))
+    rotten = bytearray(file.read_bytes())
+    rotten[offset : offset + len(rot)] = rot
+    file.write_bytes(rotten)
     play("file", tmp_path, read)
+    assert file.read_bytes() == rotten
 
 
 def test_the_server_refuses_a_client_with_another_secret(tmp_path: Path) -> None:
@@ -164,6 +171,32 @@ def test_the_server_refuses_a_client_with_another_secret(tmp_path: Path) -> None
 
     with pytest.raises(LogUnavailable, match="another secret"):
         asyncio.run(story())
+
+
+def test_strangers_get_no_proof_to_guess_the_secret_by_and_cannot_crowd_out_a_node(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(remote, "CONNECTIONS_MAX", 4)
+    monkeypatch.setattr(remote, "GREETINGS_MAX", 4)
+
+    async def story() -> None:
+        async with opened("file", tmp_path) as served:
+            listener = await asyncio.start_server(LogServer(served, "secret").serve, "127.0.0.1", 0)
+            address = listener.sockets[0].getsockname()
+            strangers = [await asyncio.open_connection(*address) for _ in range(4)]
+            for reader, _ in strangers:
+                await reader.readexactly(32)
+            node = RemoteLog(address[0], address[1], "secret", 30)
+            assert await node.append(blind(1), ROOM) == [1]
+            assert await strangers[0][0].read() == b""
+            strangers[-1][1].write(bytes(64))
+            assert not any(await strangers[-1][0].read())
+            for _, writer in strangers:
+                writer.close()
+            await node.close()
+            listener.close()
+
+    asyncio.run(story())
 
 
 @pytest.mark.deep

@@ -20,6 +20,8 @@ from impl.logtier.log.face import Fetched, Log, Marks, Proposal
 
 FRAME_BYTES_MAX: Final = 256 * 1024 * 1024
 CONNECTIONS_MAX: Final = 1024
+GREETINGS_MAX: Final = 256
+"""Of connections that have proved nothing yet. The oldest makes room, so that idle strangers keep no node out."""
 GREETING_S: Final = 5.0
 _NONCE_BYTES: Final = 32
 _LENGTH: Final = struct.Struct("<I")
@@ -46,22 +48,38 @@ class LogServer:
         self._log = served
         self._secret = secret
         self._connections = 0
+        self._greeting: dict[asyncio.StreamWriter, None] = {}
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._connections += 1
         try:
-            if self._connections <= CONNECTIONS_MAX:
-                await _greet((reader, writer), self._secret, is_server=True)
-                while not reader.at_eof():
-                    name, arguments = msgspec.msgpack.decode(await _read(reader), type=tuple[str, msgspec.Raw])
-                    await _write(writer, await self._answer(name, arguments))
+            if self._connections < CONNECTIONS_MAX:
+                await self._admit(reader, writer)
+                await self._answer_calls(reader, writer)
         except PermissionError as error:
             log.warning("a client was refused", client=writer.get_extra_info("peername"), reason=str(error))
         except _BROKEN:
             pass  # the client has gone, and knows that the outcome of its call is unknown
         finally:
-            self._connections -= 1
             writer.close()
+
+    async def _admit(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        if len(self._greeting) >= GREETINGS_MAX:
+            del self._greeting[oldest := next(iter(self._greeting))]
+            oldest.close()
+        self._greeting[writer] = None
+        try:
+            await _greet((reader, writer), self._secret, is_server=True)
+        finally:
+            self._greeting.pop(writer, None)
+
+    async def _answer_calls(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self._connections += 1
+        try:
+            while not reader.at_eof():
+                name, arguments = msgspec.msgpack.decode(await _read(reader), type=tuple[str, msgspec.Raw])
+                await _write(writer, await self._answer(name, arguments))
+        finally:
+            self._connections -= 1
 
     async def _answer(self, name: str, arguments: msgspec.Raw) -> tuple[str, object]:
         if name not in _ARGUMENTS:
@@ -144,7 +162,10 @@ class RemoteLog:
 
 
 async def _greet(streams: Streams, secret: str, *, is_server: bool) -> None:
-    """Raises PermissionError unless the other side has the secret."""
+    """Raises PermissionError unless the other side has the secret.
+
+    The client proves it first. A stranger gets zeros, as it could test guesses of the secret against a real proof.
+    """
     (reader, writer), ours = streams, secrets.token_bytes(_NONCE_BYTES)
 
     def proof(by_server: bool, nonces: bytes) -> bytes:
@@ -153,9 +174,13 @@ async def _greet(streams: Streams, secret: str, *, is_server: bool) -> None:
     async with asyncio.timeout(GREETING_S):
         writer.write(ours)
         theirs = await reader.readexactly(_NONCE_BYTES)
-        writer.write(proof(is_server, theirs + ours))
-        expected = proof(not is_server, ours + theirs)
-        if not hmac.compare_digest(await reader.readexactly(len(expected)), expected):
+        own, expected = proof(is_server, theirs + ours), proof(not is_server, ours + theirs)
+        if not is_server:
+            writer.write(own)
+        is_proved = hmac.compare_digest(await reader.readexactly(len(expected)), expected)
+        if is_server:
+            writer.write(own if is_proved else bytes(len(own)))
+        if not is_proved:
             raise PermissionError("the other side has another secret; give both the same auth.cluster_secret")
 
 

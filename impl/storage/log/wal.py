@@ -7,6 +7,7 @@ a record is valid in one place only. A segment is synced before the next one exi
 import struct
 from bisect import bisect_right
 from collections.abc import Iterator
+from itertools import islice
 from typing import Final
 
 import zstandard
@@ -17,6 +18,8 @@ from impl.storage.log.files import Corrupt, Files
 MAGIC: Final = b"AMBWAL01"
 COMPRESSED_BYTES_MIN: Final = 512
 BUFFER_BYTES_MAX: Final = 1024 * 1024
+CANDIDATES_MAX: Final = 1024
+"""So many places that look like the start of the last record are checked: a client's bytes can all look so."""
 _HEADER: Final = struct.Struct("<I?I")
 _COVERED: Final = struct.Struct("<QI?")
 
@@ -130,10 +133,18 @@ class Wal:
         while record is not None:
             lsn = after
             record, after = self._at(base, lsn)
-        if is_each_synced and self._at(base, after)[0] is not None:
+        if is_each_synced and (self._at(base, after)[0] is not None or self._ends_with_a_record(base, lsn)):
             raise Corrupt(f"{name} has a bad record at {lsn - base}")
         self._files.truncate(name, lsn - base)
         return lsn
+
+    def _ends_with_a_record(self, base: int, bad: int) -> bool:
+        """Does a good record end the segment, after this bad one? Its length may have rotted, and so lead nowhere."""
+        name = _name(base)
+        rest = self._files.read(name, bad - base, self._files.size_bytes(name) - (bad - base))
+        last = len(rest) - _HEADER.size
+        starts = (at for at in range(last - 1, 0, -1) if _HEADER.unpack_from(rest, at)[0] == last - at)
+        return any(self._at(base, bad + at)[0] is not None for at in islice(starts, CANDIDATES_MAX))
 
     def _at(self, base: int, lsn: int) -> tuple[bytes | None, int]:
         """The record, or None if it is bad; and where it claims to end."""
