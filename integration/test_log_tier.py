@@ -4,6 +4,7 @@ import random
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
 
@@ -87,6 +88,20 @@ def test_the_past_needs_the_right_to_read_versions_and_ends_with_its_bucket(node
     node.client(account="bob").create_bucket(Bucket="other")
     with refused("NoSuchBucket"):
         node.client(account="bob", at_seq=then).get_object(Bucket="other", Key="secret")
+    restore = node.amberio("restore", "bucket", "other", "--at", then)
+    assert contents(node.client(account="bob"), "other") == {}
+    assert restore.code and "alice" in restore.err
+
+
+@pytest.mark.parametrize("signer", ["s3v4-query", "s3-query"])
+def test_a_presigned_url_does_not_open_the_past(node: Logged, signer: str) -> None:
+    s3 = node.client()
+    then = seq_of(s3.put_object(Bucket="logged", Key="shared", Body=b"secret"))
+    s3.put_object(Bucket="logged", Key="shared", Body=b"redacted")
+    s3.meta.events.register_first("choose-signer.s3.GetObject", lambda **_: signer)
+    url = urlsplit(s3.generate_presigned_url("get_object", {"Bucket": "logged", "Key": "shared"}))
+    assert node.ask("n1", "GET", f"{url.path}?{url.query}", None, {}).body == b"redacted"
+    assert node.ask("n1", "GET", f"{url.path}?{url.query}", None, {"x-amberio-at-seq": str(then)}).status == 403
 
 
 @pytest.mark.parametrize(
@@ -179,3 +194,15 @@ def test_after_a_lost_log_nothing_is_served_until_it_is_reseeded_and_no_id_is_us
         node.await_shipped()
         assert node.json("log", "drill")["problems"] == []
         assert s3.get_object(Bucket="logged", Key="key", VersionId=new["VersionId"])["Body"].read() == b"new"
+
+
+@pytest.mark.deep
+def test_the_past_ends_at_the_floor_even_if_the_hot_tier_still_has_it(tmp_path: Path) -> None:
+    with running(node := Logged(tmp_path, 1, settings={"retention_s": 0.1})):
+        s3 = node.client()
+        s3.create_bucket(Bucket="logged")
+        then = seq_of(s3.put_object(Bucket="logged", Key="key", Body=b"expired"))
+        s3.put_object(Bucket="logged", Key="key", Body=LARGE[:10_000])
+        wait_until(lambda: node.status()["floor"] > then)
+        with refused("InvalidArgument"):
+            node.client(at_seq=then).get_object(Bucket="logged", Key="key")

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from impl.errors import InvalidArgument, NeverWritten
+from impl.errors import HistoryExpired, InvalidArgument, NeverWritten
 from impl.logtier.settings import names_a_bucket
 from impl.logtier.viewpoint import VIEWPOINT, Viewpoint
 from impl.model import INLINE_BODY_BYTES_MAX, Head, Stored
@@ -97,6 +97,8 @@ class LoggedNode(Node):
         tier, view = self.log.tier, VIEWPOINT.get() or Viewpoint()
         if view.at is not None:
             await tier.at_least(view.at)
+            if view.at < (floor := tier.cold.manifest.floor):  # though the hot tier may still have it
+                raise HistoryExpired(f"the history before {floor} has expired, so {view.at} cannot be read")
             seq = view.at
         elif view.only_reads and self.log.is_follower:
             seq = await tier.at_least(view.at_least, tier.settings.follower_lag_s)

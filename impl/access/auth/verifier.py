@@ -36,6 +36,8 @@ REST_SERVICES: Final = ("execute-api", "glue", "s3tables")
 SIMPLE_KEY: Final = b"x-access-key"
 SIMPLE_SECRET: Final = b"x-secret-key"
 BEARER: Final = b"bearer "
+AT_SEQ: Final = b"x-amberio-at-seq"
+"""It chooses what is read, so it must be signed: or a presigned URL would open all that its key has ever held."""
 _TOKEN: Final = b"x-amz-security-token"
 
 
@@ -244,6 +246,8 @@ class Verifier:
     ) -> Verified:
         if resource is None or not self._signature_v2:
             raise InvalidRequest(ONLY_SIGV4)
+        if AT_SEQ in headers:
+            raise AccessDenied(f"Signature Version 2 cannot cover {AT_SEQ.decode()}; sign the request with SigV4")
         if claim.expires_s is None:
             timestamp, time_s = header_time(headers)
             _check_skew(timestamp, time_s, now_s)
@@ -328,14 +332,14 @@ def _iso(time_s: float) -> str:
 
 
 def _check_headers(claim: Claim, headers: Mapping[bytes, bytes]) -> None:
-    """Check that all signed headers are present, and that all headers are signed that S3 requires: host and x-amz-*."""
+    """Check that all signed headers are present, and that all are signed that must be: host, x-amz-* and AT_SEQ."""
     signed = claim.signed
     for name in signed:
         if name not in headers:
             raise SignatureDoesNotMatch(
                 f"the header {name.decode('latin-1')[:80]!r} was signed, but is not in the request"
             )
-    unsigned = [name for name in headers if name[:6] == b"x-amz-" and name not in signed]
+    unsigned = [name for name in headers if (name[:6] == b"x-amz-" or name == AT_SEQ) and name not in signed]
     if b"host" not in signed:
         unsigned.append(b"host")
     if unsigned:

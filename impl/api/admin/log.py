@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import msgspec
 
+from impl.access.bucket import of_head, path_of
 from impl.api.admin.endpoints import endpoint
 from impl.api.s3.bucket.buckets import Buckets
 from impl.errors import InvalidArgument
@@ -62,7 +63,9 @@ class LogAdmin:
     @endpoint("POST", "/buckets/{bucket}/restore", "RestoreBucket")
     async def restore(self, asked: Restore) -> Restored:
         """Restore a page of keys to a sequence number, by new writes. Go on from `next_after` until that is null."""
-        return await self._log().objects.restore(await self._prefix(asked), asked.at, asked.after, asked.dry_run)
+        prefix = await self._prefix(asked)
+        await self._check_owner(asked.bucket, asked.at)
+        return await self._log().objects.restore(prefix, asked.at, asked.after, asked.dry_run)
 
     @endpoint("POST", "/buckets/{bucket}/rehydrate", "RehydrateBucket")
     async def rehydrate(self, asked: Keys) -> Rehydrated:
@@ -73,6 +76,19 @@ class LogAdmin:
         if self._service is None:
             raise InvalidArgument("this cluster has no log; see log.backend in docs/log-tier.md")
         return self._service
+
+    async def _check_owner(self, name: str, at: int) -> None:
+        """Any account can take the name of a deleted bucket, and must not be given its objects."""
+        await self._log().tier.at_least(at)
+        head = await self._log().objects.head(path_of(name), at)
+        if head is None or head.deleted:
+            return
+        then, now = of_head(name, head), await self._buckets.require(name)
+        if then.creation_id != now.creation_id and (owner := self._buckets.account_of(then.owner)) != now.owner:
+            raise InvalidArgument(
+                f"at {at}, {name} was a bucket of {owner!r}, and now it is another, of {now.owner!r}; "
+                f"give it to {owner!r} first"
+            )
 
     async def _prefix(self, asked: Keys) -> str:
         await self._buckets.require(asked.bucket)
