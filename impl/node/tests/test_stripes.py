@@ -1,0 +1,151 @@
+"""O2: which shards a write waits for, which ones a read and a repair fetch, and what a pass of repair reports."""
+
+import asyncio
+from collections.abc import Sequence
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+
+from impl.bodies import shard
+from impl.bodies.settings import BodySettings
+from impl.bodies.shard import Shard
+from impl.cluster.epochs import Epochs
+from impl.doors import RealClock
+from impl.errors import DiskFull, NeverWritten, NoQuorum, PeerError
+from impl.model import Code, PartRef, ReplicaSet
+from impl.node.striping import gathering, repairer
+from impl.node.striping.calls import Ask, Call, FindShards, Found, Listed
+from impl.node.striping.holders import Holders
+from impl.node.striping.homes import Homes
+from impl.node.striping.repairer import Pace, Repairer
+from impl.node.striping.stripes import Stripes
+from impl.node.striping.totals import Totals
+from impl.node.tests.rig import seen_by
+from impl.protocol.membership import founded
+from impl.protocol.placement import Site
+from impl.protocol.striping import Copy
+from impl.storage.parts import sha256
+from impl.trace import NoTrace
+
+RS, LRC = Code(4, 0, 2, "isa_l_cauchy"), Code(6, 2, 2, "isa_l_vandermonde")
+
+
+class Cluster(Holders):
+    """Holders in memory, of one slot. `failing` ones refuse shards, `hanging` ones never send any."""
+
+    def __init__(self, code: Code, racks: int = 0) -> None:
+        sites = [Site(f"n{number}", str(number % (racks or code.width))) for number in range(code.width)]
+        epochs = Epochs(founded(sites, (("n0",),), 1))
+        self.code, self.homes = code, Homes(epochs, BodySettings())
+        self.at = self.homes.of(0, code).nodes
+        self.shards: dict[tuple[str, str], Shard] = {}
+        self.failing: set[str] = set()
+        self.hanging: set[str] = set()
+        self.lists_only: set[str] = set()
+        self.fetched: list[Shard] = []
+        self.own = cast(Any, SimpleNamespace(new_task=lambda: ("n0", 1, 1), on_damage=lambda *_: None))
+        self.stripes = Stripes(self, self.homes, epochs, Totals(), tracer=NoTrace(), wait_s=60)
+
+    @property
+    def nodes(self) -> list[str]:
+        return list(self.at)
+
+    def is_up(self, node: str) -> bool:
+        return True
+
+    async def put(self, node: str, slot: int, one: Shard, task: object) -> str:
+        if node in self.failing:
+            raise DiskFull(node)
+        self.shards[node, one.name] = one
+        return ""
+
+    async def get(self, copy: Copy, slot: int, stripe: PartRef) -> Shard:
+        if copy[0] in self.hanging:
+            await asyncio.Event().wait()
+        if (found := self.shards.get((copy[0], shard.name_of(stripe, copy[1])))) is None:
+            raise NeverWritten(copy[0])
+        self.fetched.append(found)
+        return found
+
+    async def ask(self, node: str, call: Call, result: Any) -> Any:
+        own = [one for (at, _), one in self.shards.items() if at == node]
+        if not isinstance(call, FindShards):
+            return Listed([(0, one.name) for one in own], [])
+        if node in self.lists_only:
+            raise PeerError(node)
+        return [Found(tuple(one.number for one in own if one.stripe == ask.stripe)) for ask in call.asks]
+
+    def holding(self, body: bytes, without: Sequence[int] = ()) -> PartRef:
+        stripe = PartRef(sha256([body]), len(body), self.code)
+        for one in shard.split(stripe, [body]):
+            if one.number not in without:
+                self.shards[self.at[one.number], one.name] = one
+        return stripe
+
+    def left_after_a_pass(self) -> int:
+        async def all_named(asks: Sequence[Ask]) -> tuple[list[None], float]:
+            return [None] * len(asks), 0.0
+
+        due: Any = SimpleNamespace(among=all_named, run_if_due=lambda one_pass: one_pass(), first_live=min)
+        topology, pace = seen_by("n0", ReplicaSet(("n0",), 1)), Pace(RealClock(), 2**40)
+        one = Repairer(
+            topology, self, self.homes, due, Totals(), schedule=due, pace=pace, liveness=due, tracer=NoTrace()
+        )
+        asyncio.run(one.look())
+        return one.report.left
+
+
+@pytest.mark.parametrize(("racks", "failing", "is_stored"), [(0, 1, True), (0, 2, False), (3, 0, True), (3, 1, False)])
+def test_a_write_must_survive_a_node_and_a_rack_if_its_code_can(racks: int, failing: int, is_stored: bool) -> None:
+    cluster = Cluster(RS, racks)
+    cluster.failing = set(cluster.at[:failing])
+    assert asyncio.run(cluster.stripes.try_to_store(0, PartRef("0" * 64, 4, RS), [b"body"])) == is_stored
+
+
+def test_a_read_does_not_wait_for_a_holder_that_hangs_and_asks_for_one_more(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(gathering, "HEDGE_S", 0.01)
+    cluster, body = Cluster(RS), bytes(range(200))
+    stripe, cluster.hanging = cluster.holding(body), {cluster.at[1]}
+    assert asyncio.run(asyncio.wait_for(cluster.stripes.read(0, stripe, range(200)), 20)) == body
+    assert [one.number for one in cluster.fetched] == [0, 2, 3, 4]
+
+
+def test_a_stripe_is_not_called_lost_while_a_node_has_not_answered() -> None:
+    cluster = Cluster(RS)
+    stripe, cluster.lists_only = cluster.holding(b"body", without=(0, 1, 2)), {cluster.at[0]}
+    with pytest.raises(NoQuorum):
+        asyncio.run(cluster.stripes.read(0, stripe, range(4)))
+
+
+def test_what_is_read_from_the_archive_is_stored_again() -> None:
+    async def archived(stripe: PartRef) -> bytes:
+        return b"body"
+
+    cluster = Cluster(RS)
+    stripe = cluster.holding(b"body", without=range(6))
+    assert asyncio.run(cluster.stripes.read(0, stripe, range(1, 3), archived)) == b"od"
+    assert len(cluster.shards) == 6
+
+
+def test_one_shard_of_a_local_code_is_rebuilt_from_its_group() -> None:
+    cluster = Cluster(LRC)
+    cluster.holding(bytes(range(200)), without=[4])
+    assert (cluster.left_after_a_pass(), len(cluster.shards)) == (0, 10)
+    assert [one.number for one in cluster.fetched] == [3, 5, 7]
+
+
+def test_the_stripe_with_the_fewest_spare_shards_is_repaired_first(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(repairer, "REPAIRS_AT_ONCE", 1)
+    cluster = Cluster(RS)
+    stripes = [cluster.holding(b"%d" % at, without) for at, without in enumerate(([5], [4, 5], [3]))]
+    cluster.left_after_a_pass()
+    assert cluster.fetched[0].stripe == stripes[1]
+
+
+@pytest.mark.parametrize("trouble", ["failing", "lists_only"])
+def test_a_pass_reports_a_stripe_that_it_could_not_make_whole(trouble: str) -> None:
+    cluster = Cluster(RS)
+    cluster.holding(b"body", without=[5])
+    setattr(cluster, trouble, set(cluster.at[5:] if trouble == "failing" else cluster.at[:2]))
+    assert cluster.left_after_a_pass() == 1
