@@ -5,7 +5,7 @@ from typing import Final
 
 from impl.bodies import shard
 from impl.bodies.backends import BACKENDS
-from impl.errors import BadBytes
+from impl.errors import BadBytes, InvalidArgument
 from impl.model import Code, PartRef
 from impl.protocol.striping import sources
 from impl.storage.parts import sha256
@@ -28,5 +28,7 @@ def decode(data: bytes) -> None:
     if len(data) > 3:
         code, lost, body = _CODES[data[0] % len(_CODES)], int.from_bytes(data[1:3], "little"), data[3:]
         shards, every = shard.split(PartRef(sha256([body]), len(body), code), [body]), range(code.width)
-        if chosen := sources(code, every, [index for index in every if not lost >> index & 1]):
-            assert shard.rebuilt([shards[index] for index in chosen], every) == shards
+        chosen = sources(code, every, [index for index in every if not lost >> index & 1])
+        if not chosen:
+            raise InvalidArgument("too many shards are lost")
+        assert shard.rebuilt([shards[index] for index in chosen], every) == shards

@@ -21,7 +21,7 @@ def faults(seen: object, schema: Mapping[str, Any] = SCHEMA, where: str = "line"
         for name, below in seen.items():
             if name in schema.get("properties", {}):
                 yield from faults(below, schema["properties"][name], f"{where}.{name}")
-    if isinstance(seen, list) and "items" in schema:
+    if isinstance(seen, list) and schema.get("items"):
         for index, below in enumerate(seen):
             yield from faults(below, schema["items"], f"{where}[{index}]")
 
@@ -58,6 +58,8 @@ def _holds(keyword: str, wanted: Any, seen: Any, schema: Mapping[str, Any]) -> b
             return not isinstance(seen, dict) or set(seen) <= set(schema["properties"])
         case "prefixItems":
             return not isinstance(seen, list) or all(map(_is_valid, seen, wanted))
+        case "items" if wanted is False:
+            return not isinstance(seen, list) or len(seen) <= len(schema["prefixItems"])
         case "properties" | "items":
             return True
     raise AssertionError(f"{FILE.name} uses {keyword}, which this validator does not know")

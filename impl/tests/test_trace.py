@@ -45,6 +45,8 @@ def values_of(kind: inspect.Type) -> st.SearchStrategy[Any]:
         case inspect.VarTupleType():
             items = values_of(kind.item_type)
             return st.lists(items, min_size=kind.min_length or 0, max_size=4, unique=True).map(tuple)
+        case inspect.TupleType():
+            return st.tuples(*map(values_of, kind.item_types))
         case inspect.StructType():
             return st.builds(kind.cls, **{field.name: values_of(field.type) for field in kind.fields})
     raise AssertionError(kind)

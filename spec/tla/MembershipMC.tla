@@ -59,7 +59,8 @@ WrittenInit ==
            IF n \in First.replicas
            THEN [exists |-> TRUE, promised |-> 1, accepted |-> 1, head |-> <<1>>] ELSE NoRow]
     /\ attempt = [[b \in Ballot |-> Unused] EXCEPT ![1] =
-           [Unused EXCEPT !.epoch = 1, !.isProposed = TRUE, !.nodes = First.replicas, !.head = <<1>>]]
+           [Unused EXCEPT !.epoch = 1, !.isProposed = TRUE, !.nodes = First.replicas,
+                          !.head = <<1>>]]
     /\ copy = NoCopy
 
 (* Writes that began before the move reach one replica, if any, and the new one by healing. *)
