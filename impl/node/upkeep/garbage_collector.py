@@ -174,7 +174,8 @@ class GarbageCollector(Collector):
                 missing[part] = ref
         unused = {(slot, digest) for slot, digest in unused if slot not in self._unreadable}
         now_s = self._clock.monotonic_s()
-        since_s = self._parts.uses.seen(present - unused, unused, now_s)
+        # Sorted, as only so many are remembered: the order of a set would make two runs of one seed differ.
+        since_s = self._parts.uses.seen(present - unused, sorted(unused), now_s)
         over = [part for part in grace_is_over(since_s, now_s, self.grace_s) if self._store.is_serving(part[0])]
         if over:
             await self._discard(over)
