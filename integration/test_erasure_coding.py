@@ -122,9 +122,14 @@ def test_a_cluster_is_not_healthy_until_the_shards_of_a_new_disk_are_rebuilt(tmp
         assert "--all-stopped" in str(nodes.amberio(*backup)) and nodes.amberio(*backup, "--all-stopped").code == 0
         shutil.rmtree(nodes.disk("n2"))
         nodes.start("n2")
-        assert_moved(
-            max(map(nodes.metrics, nodes.names), key=lambda text: b"unchecked 1" in text), metrics.STRIPES_UNCHECKED
-        )
+        seen: list[bytes] = []
+
+        def is_noticed() -> bool:  # by the peers, which may be just after the node has started
+            seen.extend(text for text in map(nodes.metrics, nodes.names) if b"\namberio_stripes_unchecked 1" in text)
+            return bool(seen)
+
+        wait_until(is_noticed)
+        assert_moved(seen[0], metrics.STRIPES_UNCHECKED)
         nodes.wait_for("healthy")
         assert len(nodes.files("shards", "n2")) == 30
 
