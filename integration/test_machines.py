@@ -53,6 +53,8 @@ ELSEWHERE: Final = (
     "same-size-same-body",
     "scan-disks-in-service",
     "stale-after-rejoin",
+    "stripe-conversion-drops-versions",
+    "stripe-conversion-overwrites",
     "unused-since-restarts",
 )
 
