@@ -81,7 +81,9 @@ Regroup ==
     /\ UNCHANGED <<tieringVars, epochVars, granted, trace, cursor, unanswered>>
 
 -----------------------------------------------------------------------------
-Begins(n) == began' = [began EXCEPT ![n] = view[n]] /\ UNCHANGED <<view, gathered, out, copied, owed>>
+Begins(n) ==
+    /\ began' = [began EXCEPT ![n] = view[n]]
+    /\ UNCHANGED <<view, gathered, out, copied, owed>>
 
 Counts(n, b, counted, Size(_)) ==
     /\ began[n].epoch = view[n].epoch
