@@ -10,9 +10,10 @@ import pytest
 from tracegen.swarm.trial import try_seed
 
 SEEDS = (287, 365, 535, 752, 903, 1481, 1717, 1732, 2170, 3035, 4973, 5501, 5590, 6608, 7658, 8380, 9460)
+WITH_CHANGES = (1_000_064, 1_000_085, 1_000_120)
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", SEEDS + WITH_CHANGES)
 def test_a_seed_that_once_failed_passes(seed: int, tmp_path: Path) -> None:
     assert try_seed(seed, (), tmp_path).found == ()

@@ -70,15 +70,16 @@ class Evictor(Collector):
         clock: Clock,
         above_bytes: int,
     ) -> None:
+        self._topology = topology
         self._lister = lister
         self._locate = topology.locate
-        self._slots = topology.slots
+        self._slots = topology.stored_slots  # parts of slots that have moved away take room until they are collected
         self._above_bytes = above_bytes
         self._store = store
         self._parts = parts
         self._tracer = tracer
         self._clock = clock
-        self._stored_bytes = -1
+        self._measured_at: tuple[int, int] | None = None
         self._size_bytes = 0
         self._first_batch = 0
         self._evicted = 0
@@ -93,15 +94,16 @@ class Evictor(Collector):
         yield metrics.EVICTED_BYTES.of(self._evicted_bytes)
 
     async def look_if_stored(self) -> None:
-        """Run `look`, unless nothing was stored since and we were below the limit. Raises InternalError."""
+        """Run `look`, unless we were below the limit and have gained no parts or slots. Raises InternalError."""
         if self.looks_for_transitioned:
             self.looks_for_transitioned = False
             if sizes := await self._transitioned():
-                self._stored_bytes = -1  # measure anew
+                self._measured_at = None
                 await self._evict_among(sizes, sum(sizes.values()))
-        if self._parts.stored_bytes == self._stored_bytes and self._size_bytes <= self._above_bytes:
+        now = self._parts.stored_bytes, self._topology.epoch
+        if now == self._measured_at and self._size_bytes <= self._above_bytes:
             return
-        self._stored_bytes = self._parts.stored_bytes
+        self._measured_at = now
         await self.look()
 
     async def look(self) -> None:
