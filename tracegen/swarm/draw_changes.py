@@ -18,6 +18,8 @@ LONGER_S: Final = 4.0
 LARGE: Final = 16
 LARGE_SHARE: Final = 0.04
 """The share of these seeds whose cluster grows to LARGE nodes. Each costs as much as five others."""
+LARGE_GRACE_S: Final = 0.1
+"""The least grace period there: a node collects a part only if it can list the uploads of all nodes in half of it."""
 SLOTS: Final = (2, 4, 8)
 PAUSE_S: Final = (0.0, 0.6, 1.5, 3.0, 3.0)
 FACTOR_MAX: Final = 5
@@ -29,6 +31,8 @@ def with_changes(seed: int, scenario: Scenario) -> Scenario:
     chance, before, load = random.Random(f"{seed}/swarm/changes"), scenario.cluster, scenario.workload
     nodes = LARGE if chance.random() < LARGE_SHARE else before.nodes + chance.randint(1, 2)
     shape = replace(before, nodes=nodes, spares=nodes - before.nodes, slots=before.slots or chance.choice(SLOTS))
+    if nodes == LARGE and shape.parts_grace_s:
+        shape = replace(shape, parts_grace_s=max(shape.parts_grace_s, LARGE_GRACE_S))
     duration_s = round(scenario.duration_s + LONGER_S, 2)
     is_safe = {*LOSES_COPIES, "disk_restored"}.isdisjoint(fault.nemesis for fault in scenario.faults)
     slower, later_s = duration_s / scenario.duration_s, round(chance.uniform(0, LONGER_S / 2), 2)

@@ -234,9 +234,8 @@ class SimCluster:
                 self._problems.append(f"the write of {target} is said to be encrypted, but a disk has its plaintext")
         elif len(body) > INLINE_BODY_BYTES_MAX:
             had_part = self._bucket.had_part if self._bucket is not None else lambda _: False
-            self._problems += unstored(
-                self._disks, target, body, self._table.write_quorum, had_part, is_grace_short=self._is_grace_short
-            )
+            quorum = self.operators.least_write_quorum
+            self._problems += unstored(self._disks, target, body, quorum, had_part, is_grace_short=self._is_grace_short)
 
     def _removed(self, node: SimNode, file: str) -> None:
         insides = (inside for each in self._nodes.values() if (inside := each.inside()))

@@ -38,7 +38,10 @@ Request = Mapping[str, object]
 
 
 class Operators(ABC):
-    """The operators of one run. After `end`, `late` has what they still waited for when the load ended."""
+    """The operators of one run. After `end`, `late` has what they still waited for when the load ended.
+
+    `least_write_quorum` is the smallest that the cluster has had, or has been asked for.
+    """
 
     patience_s = PATIENCE_S
 
@@ -46,6 +49,7 @@ class Operators(ABC):
         self.shape = shape
         self.chance = random.Random(f"{seed}/members")
         self.late: list[str] = []
+        self.least_write_quorum = shape.min_write_replicas
         self._step = ""
         self._is_over = False
         self._script: asyncio.Task[None]
@@ -158,6 +162,8 @@ class Operators(ABC):
 
     async def _ask(self, topic: Topic, request: Request) -> bool:
         await asyncio.sleep(AGAIN_S)
+        if isinstance(factor := request.get("factor"), int) and "write_quorum" not in request:
+            self.least_write_quorum = min(self.least_write_quorum, factor // 2 + 1)
         return await self.send(topic, request)
 
 
