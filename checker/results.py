@@ -30,7 +30,7 @@ WEAKEN_LOG: Final = ".weaken.log"
 PAGE: Final = "RESULTS.md"
 WIDTH: Final = 100
 _DEPTH = re.compile(r"depth of the complete state graph search is (\d+)")
-_THEOREM = re.compile(r"^THEOREM (\w+) ==\s*(\w+) =>\s*(.+?)(?=\n\s*\n|\n\S)", re.MULTILINE | re.DOTALL)
+_THEOREM = re.compile(r"^THEOREM (\w+) ==\s*(\w+(?: \\/ \w+)*) =>\s*(.+?)(?=\n\s*\n|\n\S)", re.MULTILINE | re.DOTALL)
 
 
 class Run(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -192,7 +192,8 @@ def promises(model: Model, check: str | None = None) -> dict[str, list[str]]:
         for theorem, about, body in _THEOREM.findall(path.read_text(encoding="utf-8") if path.is_file() else ""):
             names = re.findall(r"\w+", body)
             wanted = {check} if check else set(model.checks)
-            if about == model.specification and wanted & {each for name in names for each in checks_of(name, source)}:
+            checks = {each for name in names for each in checks_of(name, source)}
+            if model.specification in about.split() and wanted & checks:
                 found[sentence(theorem)] = names
     return found
 
