@@ -22,6 +22,13 @@ ReadSize(side) ==
     IN  IF n > 1 /\ side.writeQuorum = n THEN 2 ELSE n - side.writeQuorum + 1
 BothSize(side) == IF WriteSize(side) > ReadSize(side) THEN WriteSize(side) ELSE ReadSize(side)
 
+(* Whom a node that lost its disk must ask: EnoughOthers of Healing. *)
+OthersSize(side) ==
+    LET n == Cardinality(side.replicas)
+        ofWrites == n - side.writeQuorum + 1
+        ofReads == IF side.writeQuorum < n THEN side.writeQuorum ELSE n - 1
+    IN  IF ofWrites > ofReads THEN ofWrites ELSE ofReads
+
 (* A quorum of the source meets those of the epoch before, one of the target those of the next. *)
 IsQuorum(view, counted, Size(_)) ==
     /\ counted \subseteq NodesOf(view)

@@ -16,12 +16,14 @@
 (* takes it back to the epoch that it has recorded, so only that is a      *)
 (* variable here: a node may answer in any later one.                      *)
 (*                                                                         *)
-(* What this leaves out.  The register that holds the epochs: it is one of *)
-(* those described here, so by induction on the epoch it is linearizable,  *)
-(* and of two operators one comes first.  What a head means: here it is    *)
-(* the ballots whose writes it includes, and any may be a deletion.  Moves *)
-(* with several receivers, or none.  Claims, lost disks, parts and read    *)
-(* leases: simulated clusters cover those.                                 *)
+(* MembershipRegisterMC adds the register that holds the epochs, with      *)
+(* operators that race, and MembershipLostMC a disk that is lost.          *)
+(*                                                                         *)
+(* What this leaves out.  What a head means: here it is the ballots whose  *)
+(* writes it includes, and any may be a deletion.  Parts: a node takes a   *)
+(* head only once it has them, so a head stands for its parts.  Moves with *)
+(* several receivers, or none; claims; read leases; the parts of uploads   *)
+(* that no head names yet: simulated clusters cover those.                 *)
 (*                                                                         *)
 (* The code: impl/protocol/membership.py, impl/cluster/epochs.py,          *)
 (* impl/node/moving.                                                       *)
@@ -247,9 +249,11 @@ AgreementAcrossEpochs ==
         Includes(attempt[later].head, attempt[b].head)
 
 (* Any quorum that still answers, in any epoch, finds every write that was acknowledged. *)
-EveryQuorumIsCurrent ==
+IsCurrentAmong(voters) ==
     \A b \in Ballot : Chosen(b) =>
-        \A e \in 1..Now : \A nodes \in SUBSET { n \in Node : Answers({n}, e) } :
+        \A e \in 1..Now : \A nodes \in SUBSET { n \in voters : Answers({n}, e) } :
             IsQuorum(epochs[e], nodes, ReadSize) =>
                 Includes(Newest({ row[n] : n \in nodes }).head, attempt[b].head)
+
+EveryQuorumIsCurrent == IsCurrentAmong(Node)
 =============================================================================

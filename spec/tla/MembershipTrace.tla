@@ -44,10 +44,6 @@ FirstView ==
 
 StableSets == { Enter_source(e) : e \in { each \in All(K_Enter) : Enter_move(each) = 0 } }
 
-OthersSize(side) ==
-    LET n == Cardinality(side.replicas)
-    IN  Max(n - side.writeQuorum + 1, Min(side.writeQuorum, n - 1))
-
 -----------------------------------------------------------------------------
 Group(replicas, preferred, size) ==
     [replicas |-> replicas, preferred |-> preferred, writeQuorum |-> size]
