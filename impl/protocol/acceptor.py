@@ -4,6 +4,8 @@ A step is `(register, message) -> Step`: the new register, whether the step was 
 makes register and event durable together, and only then answers.
 """
 
+from typing import TypedDict
+
 import msgspec
 
 from impl.model import Ballot, Head, Register, ReplicaSet
@@ -29,6 +31,29 @@ class Step(msgspec.Struct, frozen=True):
 def known(ballot: Ballot) -> Ballot | None:
     """A ballot as it is written in traces: None for none."""
     return ballot or None
+
+
+class TracedHead(TypedDict):
+    """What the events of a replica that takes a head say about it."""
+
+    generation: int
+    etag: str | None
+    deleted: bool
+    versions: tuple[int, ...]
+    write_id: str | None
+
+
+def traced(head: Head | None) -> TracedHead:
+    """A head as it is written in traces."""
+    if head is None:
+        return {"generation": 0, "etag": None, "deleted": False, "versions": (), "write_id": None}
+    return {
+        "generation": head.generation,
+        "etag": head.etag,
+        "deleted": head.deleted,
+        "versions": head.version_ids,
+        "write_id": head.last_write_id,
+    }
 
 
 def on_prepare(register: Register, request: Prepare) -> Step:
@@ -59,11 +84,7 @@ def on_accept(register: Register, request: Accept) -> Step:
         cause=_causes(request.cause),
         ballot=request.ballot,
         next=known(request.next),
-        generation=head.generation if head else 0,
-        etag=head.etag if head else None,
-        deleted=head.deleted if head else False,
-        versions=head.version_ids if head else (),
-        write_id=head.last_write_id if head else None,
+        **traced(head),
         was_promised=known(register.promised),
         was_accepted=known(register.accepted),
         was_generation=register.generation,
@@ -89,11 +110,7 @@ def on_adopt(register: Register, path: str, read: str, found: State) -> Step:
         cause=_causes(found.event),
         read=read,
         ballot=found.accepted,
-        generation=head.generation if head else 0,
-        etag=head.etag if head else None,
-        deleted=head.deleted if head else False,
-        versions=head.version_ids if head else (),
-        write_id=head.last_write_id if head else None,
+        **traced(head),
         was_promised=known(register.promised),
         was_accepted=known(register.accepted),
         was_generation=register.generation,

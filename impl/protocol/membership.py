@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from impl.errors import Conflict, InvalidArgument
 from impl.model import VIRGIN, Ballot, Head, Register, ReplicaSet, joint
 from impl.protocol import events
-from impl.protocol.acceptor import Step, known
+from impl.protocol.acceptor import Step, known, traced
 from impl.protocol.messages import State
 from impl.protocol.placement import Site, Table, place
 
@@ -237,11 +237,7 @@ def on_copy(register: Register, floor: Register, path: str, agreed: Agreed) -> S
         counted=tuple(agreed.states),
         ballot=ballot,
         promised=promised,
-        generation=head.generation if head else 0,
-        etag=head.etag if head else None,
-        deleted=head.deleted if head else False,
-        versions=head.version_ids if head else (),
-        write_id=head.last_write_id if head else None,
+        **traced(head),
         was_promised=known(register.promised),
         was_accepted=known(register.accepted),
         was_generation=register.generation,
