@@ -37,6 +37,7 @@ def test_all_nodes_are_replaced_under_load_and_no_request_fails(tmp_path: Path) 
         etag = nodes.request(f"PUT /photos/cat?partNumber=1&uploadId={upload}", b"c" * 70_000).headers["etag"]
 
         assert "2 nodes cannot hold 3 replicas" in str(nodes.amberio("members", "remove", "n3"))
+        assert "is no weight" in str(nodes.amberio("members", "set", "n3", "--weight", "nan"))
         replace = ("members", "replace", "n3", "n4", "--address", nodes.address("n4"))
         plan = nodes.json(*replace, "--dry-run")
         assert (plan["gains"], plan["losses"], nodes.json("members", "status")["epoch"]) == ({"n4": 32}, {"n3": 32}, 0)
@@ -54,6 +55,8 @@ def test_all_nodes_are_replaced_under_load_and_no_request_fails(tmp_path: Path) 
             nodes.json("members", "resume")
             nodes.settle()
         wait_until(lambda: b"not a member" in nodes.put("n3", "late", b"").body)
+        assert "ask another node" in str(nodes.amberio("members", "wait", at="n3"))
+        assert nodes.amberio("members", "status", at="n3").code == 1, "it cannot know of later epochs"
         nodes.kill("n3")
 
         nodes.seed = "n4"
@@ -78,7 +81,14 @@ def test_all_nodes_are_replaced_under_load_and_no_request_fails(tmp_path: Path) 
         assert_moved(nodes.ask("n4", "GET", "/_metrics").body, metrics.OBJECTS_SHORT)
         next(nodes.disk("n5").rglob(hashlib.sha256(BODIES["kept/2"]).hexdigest())).unlink()
         assert nodes.amberio("heal", "--no-verify", at="n5").code == 0, "the ballots agree"
-        assert "still lack a verified copy" in str(nodes.amberio("heal", at="n5"))
+        assert nodes.amberio("durability", "kept/2", at="n5").code == 1
+        assert nodes.amberio("heal", at="n5").code == 0
+        assert nodes.amberio("durability", at="n5").code == 0
+
+        for node in ("n4", "n5", "n6"):
+            next(nodes.disk(node).rglob(hashlib.sha256(BODIES["kept/0"]).hexdigest())).unlink()
+        in_vain = nodes.amberio("heal", at="n5")
+        assert (in_vain.code, "still lack a verified copy" in str(in_vain)) == (1, True)
 
 
 @pytest.fixture

@@ -75,7 +75,7 @@ def restart(
 def heal(
     session: Session,
     wait: Wait = 3600.0,
-    verify: Annotated[bool, typer.Option(help="Then read every copy, as `amberio durability` does.")] = True,
+    verify: Annotated[bool, typer.Option(help="Then read every copy, and replace those that are damaged.")] = True,
 ) -> None:
     """Have each node fetch now what other replicas have and it lacks. Ends with 1 unless all copies are there."""
     nodes, is_whole = reports(session)
@@ -87,8 +87,9 @@ def heal(
     session.show(passes, table(("node", "behind", "healed", "errors", "failures"), rows))
     if not is_whole or any(of.errors or of.failures for of in passes.values()):
         raise typer.Exit(1)
-    if verify and (found := count_copies(session, wait)).short:
-        raise CommandError(
+    if verify and (found := count_copies(session, wait, mends=True)).short:
+        print_for_people(
             f"{found.short} of {found.objects} objects still lack a verified copy, such as {found.examples[0].path}; "
             "see `amberio durability`"
         )
+        raise typer.Exit(1)

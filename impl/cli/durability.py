@@ -46,7 +46,7 @@ def durability(
     raise typer.Exit(1 if found.short else 0)
 
 
-def count_copies(session: Session, wait_s: float) -> Durability:
+def count_copies(session: Session, wait_s: float, *, mends: bool = False) -> Durability:
     """A pass of the ledger; by the same node while that is up, so that each replaces the last one in the metrics."""
     status = membership(session)
     up = (each.member.node for each in status.members if each.progress and each.member.state == "active")
@@ -58,7 +58,7 @@ def count_copies(session: Session, wait_s: float) -> Durability:
             raise CommandError(f"the count has failed: {found.trouble or 'its node has restarted'}")
         return found
 
-    session.admin("POST", url)
+    session.admin("POST", url, mends=mends)
     wait_until("all copies are verified", lambda: counted().ended_ms > 0, wait_s)
     return counted()
 

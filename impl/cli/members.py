@@ -1,5 +1,6 @@
 """`amberio members`: nodes come and go, and slots move (docs/membership.md)."""
 
+import math
 from typing import Annotated
 
 import msgspec
@@ -8,15 +9,26 @@ import typer
 from impl.api.admin.membership import MembershipStatus, MemberStatus
 from impl.cli.declaring import command, group
 from impl.cli.nodes import NodeId, wait_until
-from impl.cli.output import size, table
+from impl.cli.output import print_for_people, size, table
 from impl.cli.session import CommandError, Session
 from impl.cli.values import parse_duration, parse_size
+
+
+def _finite(weight: float | None) -> float | None:
+    if weight is not None and not math.isfinite(weight):
+        raise typer.BadParameter(f"{weight} is no weight; use a number above 0")
+    return weight
+
 
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Only say what would move.")]
 Address = Annotated[str | None, typer.Option(metavar="HOST:PORT", help="Its advertise_addr; a new node needs one.")]
 PeerAddress = Annotated[str | None, typer.Option(metavar="HOST:PORT", help="Its port for nodes, if it has one.")]
 Rack = Annotated[str | None, typer.Option(help="Its failure domain; a new node has its own.")]
-Weight = Annotated[float | None, typer.Option(help="Its share of the slots, relative to others; a new node has 1.")]
+Weight = Annotated[
+    float | None, typer.Option(callback=_finite, help="Its share of the slots, relative to others; a new node has 1.")
+]
+
+_OUT = ("dead", "removed")
 
 app = group("Add, remove and replace nodes, and follow the moves of their slots.")
 
@@ -38,17 +50,20 @@ def status(session: Session) -> None:
         if text
     ]
     stuck = [each.member.node for each in present if found.is_settled and each.member.state != "active"]
+    unsettled = f"{found.slots_moving} slots are moving" if found.slots_moving else "the next move has not begun"
+    dead_after_s = 0 if pace.is_paused else pace.dead_after_s
     session.show(
         found,
-        f"epoch {found.epoch}: {'settled' if found.is_settled else f'{found.slots_moving} slots are moving'}; "
+        f"epoch {found.epoch}: {'settled' if found.is_settled else unsettled}; "
         f"{found.factor} replicas, write quorum {found.write_quorum}",
         f"moves: {'paused' if pace.is_paused else f'up to {size(pace.bytes_per_s)}/s for each node'}; a node that is "
-        f"down is {f'declared dead after {pace.dead_after_s:g} s' if pace.dead_after_s else 'waited for'}\n",
+        f"down is {f'declared dead after {dead_after_s:g} s' if dead_after_s else 'waited for'}\n",
         table(("node", "state", "rack", "weight", "slots", "receiving", "copied"), [_row(each) for each in present]),
         *notes,
         *(f"{node}: no node can take its slots; add one" for node in stuck),
+        *(() if found.is_current else (f"{found.seen_from} reaches no quorum, so all this may be out of date",)),
     )
-    raise typer.Exit(0 if found.is_settled and not stuck else 1)
+    raise typer.Exit(0 if found.is_current and found.is_settled and not stuck else 1)
 
 
 @command(app, "members wait")
@@ -56,7 +71,14 @@ def wait(
     session: Session, timeout: Annotated[float, typer.Option(metavar="SECONDS", help="When to give up.")] = 86_400.0
 ) -> None:
     """Wait until all slots have moved, and their new copies are verified."""
-    wait_until("all slots have moved", lambda: membership(session).is_settled, timeout)
+
+    def is_settled() -> bool:
+        found = membership(session)
+        if any(each.member.node == found.seen_from and each.member.state in _OUT for each in found.members):
+            raise CommandError(f"{found.seen_from} is no member any more, and learns of no change; ask another node")
+        return found.is_current and found.is_settled
+
+    wait_until("all slots have moved", is_settled, timeout)
     status(session)
 
 
@@ -85,7 +107,7 @@ def remove(session: Session, node: NodeId, dry_run: DryRun = False) -> None:
 @command(app, "members dead n2")
 def dead(session: Session, node: NodeId, dry_run: DryRun = False) -> None:
     """Declare a node dead: nobody waits for it any more, and its slots are copied from their other replicas."""
-    _change(session, dry_run, nodes=[{"node": node, "state": "dead"}])
+    _change(session, dry_run, "no node can take its slots, or it has none", nodes=[{"node": node, "state": "dead"}])
 
 
 @command(app, "members replace n2 n4 --address 10.0.0.4:8080 --dead")
@@ -125,6 +147,8 @@ def factor(
 ) -> None:
     """Change the replication factor, or the write quorum."""
     _change(session, dry_run, factor=replicas, write_quorum=write_quorum)
+    if (write_quorum or replicas // 2 + 1) == replicas and not session.as_json:
+        print_for_people("writes need every replica then: while a node is down, they fail, and so may any change")
 
 
 @command(app, "members limit 20M")
@@ -135,7 +159,7 @@ def limit(session: Session, rate: Annotated[str, typer.Argument(help="Bytes a se
 
 @command(app, "members pause")
 def pause(session: Session) -> None:
-    """Stop copying, and begin no move. Requests are served as before."""
+    """Stop copying, begin no move, and declare no node dead unasked. Requests are served as before."""
     _pace(session, "moves are paused", is_paused=True)
 
 
@@ -156,14 +180,14 @@ def _pace(session: Session, text: str, **fields: object) -> None:
     session.show(session.admin("PUT", "/membership/pace", **fields), text)
 
 
-def _change(session: Session, dry_run: bool, **fields: object) -> None:
+def _change(session: Session, dry_run: bool, if_none_move: str = "no slot changes its nodes", **fields: object) -> None:
     plan = session.admin("POST", "/membership", dry_run=dry_run, **fields)
     gains, losses = plan["gains"], plan["losses"]
     rows = [(node, gains.get(node, 0), losses.get(node, 0)) for node in sorted({*gains, *losses})]
     cost = f"about {size(plan['size_bytes'])} to copy, in {plan['at_least_s']:g} s or more"
     session.show(
         plan,
-        *((table(("node", "gains slots", "loses slots"), rows), cost) if rows else ("no slot changes its nodes",)),
+        *((table(("node", "gains slots", "loses slots"), rows), cost) if rows else (if_none_move,)),
         "nothing was changed" if dry_run else f"recorded in epoch {plan['epoch']}; see `amberio members wait`",
     )
 

@@ -6,7 +6,7 @@ move ends at the target once its *receivers* have copied the slot. It may be aba
 missed nothing.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from functools import cache, cached_property
 from typing import Final, Literal
 
@@ -196,6 +196,16 @@ def advanced(now: Membership) -> Membership:
     return replace(now, members=members, is_settled=True)
 
 
+def repairing(now: Membership, absent: Collection[str]) -> Membership | None:
+    """The membership with a move begun that only replaces dead replicas, by nodes that are not absent; if it can."""
+    states = {member.node: member.state for member in now.members}
+    members = tuple(replace(each, state="leaving") if each.node in absent else each for each in now.members)
+    pairs = zip(now.table(now.placement), goal(replace(now, members=members, factor=now.placement.factor)), strict=True)
+    table = tuple(_towards(old, new, states) if "dead" in map(states.get, old) else old for old, new in pairs)
+    target = _placement(now.members, table, now.placement.write_quorum)
+    return None if target == now.placement else replace(now, target=target, move=now.epoch + 1)
+
+
 def finished(now: Membership) -> Membership:
     """The membership after its move (spec: Finish)."""
     assert now.target is not None, "there is a move"
@@ -266,6 +276,8 @@ def _placement(members: Sequence[Member], table: Table, write_quorum: int) -> Pl
 
 def _check(wanted: Membership) -> None:
     factor, least = wanted.factor, max(wanted.factor // 2 + 1, min(2, wanted.placement.factor))
+    if factor < least:
+        raise InvalidArgument("a factor of 1 would leave the only copy of a write on one disk; use 2 or more")
     if not least <= wanted.write_quorum <= factor:
         raise InvalidArgument(
             f"a write quorum of {wanted.write_quorum} with {factor} replicas: use at least {least}, or a lost disk may "

@@ -204,7 +204,7 @@ def join(
 ) -> None:
     """Run a node with the configuration of a running one.
 
-    The node must be one of those that the cluster was initialised with. It needs the cluster's secret, from
+    The node must be a member: one of the first, or added by `amberio members add`. It needs the cluster's secret, from
     AMBERIO_SECRET or a file. The configuration arrives without its secrets; the node lists any variables that it lacks.
     Files that the configuration names (access keys, TLS) must be on this machine, and relative paths start at the
     working directory. With --data, a copy of the configuration is kept there, so a later start needs no other node.

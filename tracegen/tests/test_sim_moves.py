@@ -12,10 +12,10 @@ import pytest
 from msgspec.structs import replace
 
 from impl.cluster import epochs
-from impl.errors import Conflict, NoQuorum, OutcomeUnknown
+from impl.errors import Conflict, InvalidArgument, NoQuorum, OutcomeUnknown
 from impl.model import CONTROL_START, INLINE_BODY_BYTES_MAX, Head
 from impl.node.life.running import Running
-from impl.node.moving import moves, transfer
+from impl.node.moving import driver, moves, transfer
 from impl.node.moving.changes import MembershipChange, NodeChange, PaceChange
 from impl.node.moving.register import PATH
 from impl.protocol.change import Condition
@@ -131,6 +131,53 @@ def test_a_damaged_copy_of_a_part_does_not_stop_a_move(damage: str, is_replaced:
         assert len(cluster.sim_node("n4").parts()) == (0 if is_replaced else 1)
 
     run(ClusterShape(nodes=4, spares=1, slots=1), tmp_path, story)
+
+
+def test_a_move_restores_the_copy_that_a_staying_replica_has_lost(tmp_path: Path) -> None:
+    async def story(cluster: Operated) -> None:
+        await cluster.put("large", INLINE_BODY_BYTES_MAX + 1)
+        await asyncio.sleep(0.5)
+        assert cluster.disk("n2").rot()
+        await cluster.change(NodeChange("n4", "active", "n4:1"), NodeChange("n3", "leaving"))
+        entry = await cluster.sim_node("n1").run(cluster.running().moves.ledger.of_path("large"))
+        assert entry is not None and entry.missing == ()
+
+    run(ClusterShape(nodes=4, spares=1, slots=1), tmp_path, story)
+
+
+def test_a_node_that_never_starts_does_not_hold_up_the_repair_of_a_dead_one(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(driver, "ABSENT_S", 1)
+
+    async def story(cluster: Operated) -> None:
+        await cluster.kill("n5")
+        await cluster.ask_for(NodeChange("n5", "active", "n5:1"))
+        await cluster.kill("n4")
+        assert any("n4" in group.nodes for group in cluster.running().node.membership().groups)
+        await cluster.ask_for(NodeChange("n4", "dead"))
+        await cluster.until(lambda now: all(set(group.nodes) == {"n1", "n2", "n3"} for group in now.groups))
+        await cluster.start_node("n5")
+        await cluster.until(lambda now: now.is_settled)
+
+    run(ClusterShape(nodes=5, spares=1, slots=4), tmp_path, story)
+
+
+def test_a_change_that_cannot_be_meant_is_refused(tmp_path: Path) -> None:
+    async def story(cluster: Operated) -> None:
+        for address in ("a..b:80", "0.0.0.0:80", "[]:80", ":::1", "x:80\n", "x:0", "x:65536", "x"):
+            with pytest.raises(InvalidArgument, match="cannot be dialled"):
+                await cluster.ask_for(NodeChange("n9", "active", address))
+        with pytest.raises(InvalidArgument, match="printable"):
+            await cluster.ask_for(NodeChange("n1", rack="\x1b[2J"))
+        with pytest.raises(Conflict, match="n2 is a member already"):
+            await cluster.ask_for(NodeChange("n1", "leaving"), NodeChange("n2", "active", replaces="n1"))
+        await cluster.ask_for(NodeChange("n8", "active", "[::1]:80"))
+        with pytest.raises(Conflict, match="n8 has the address"):
+            await cluster.ask_for(NodeChange("n9", "active", "[::1]:80"))
+        await cluster.ask_for(NodeChange("n8", "dead"), NodeChange("n9", "active", "[::1]:80"))
+
+    run(ClusterShape(nodes=4, slots=1), tmp_path, story)
 
 
 def test_an_outage_of_the_whole_network_does_not_count_towards_the_death_of_a_node(tmp_path: Path) -> None:

@@ -49,6 +49,7 @@ class ClusterAdmin:
             problems=[text if text.startswith(f"{node} ") else f"{node}: {text}" for node, text in sorted(problems)],
             epoch=membership.epoch,
             slots_moving=membership.slots_moving,
+            are_moves_paused=membership.pace.is_paused,
             replicas=membership.placement.factor,
             write_quorum=membership.placement.write_quorum,
             can_spare_a_node=all(group.both_quorums() < len(group.nodes) for group in groups),

@@ -24,9 +24,13 @@ class MemberStatus(msgspec.Struct, frozen=True):
 
 
 class MembershipStatus(msgspec.Struct, frozen=True):
-    """The membership as the node `seen_from` knows it. It `is_settled` if nothing is left that can move."""
+    """The membership as the node `seen_from` knows it. It `is_settled` if nothing is left that can move.
+
+    Unless it `is_current`, that node has reached no quorum, and there may be later epochs.
+    """
 
     seen_from: str
+    is_current: bool
     epoch: int
     is_settled: bool
     slots_moving: int
@@ -34,6 +38,12 @@ class MembershipStatus(msgspec.Struct, frozen=True):
     write_quorum: int
     pace: Pace
     members: list[MemberStatus]
+
+
+class Count(OfNode, frozen=True):
+    """With `mends`, objects are sent again to the replicas that lack a good copy."""
+
+    mends: bool = False
 
 
 class OfPath(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -59,8 +69,10 @@ class MembershipAdmin:
     @endpoint("GET", "/membership", "GetMembership")
     async def status(self) -> MembershipStatus:
         """The epoch, all nodes that ever were members, and how far a move has come. It needs no quorum."""
+        is_current = False
         with suppress(AmberioError):
             await self._moves.register.read()
+            is_current = True
         progress, now = await self._moves.changes.progress(), self._moves.epochs.current
         held = [node for group in now.groups for node in group.source.nodes]
         coming = [node for group in now.groups for node in receivers(group)]
@@ -69,7 +81,15 @@ class MembershipAdmin:
             for each in now.members
         ]
         return MembershipStatus(
-            self._node_id, now.epoch, now.is_settled, now.slots_moving, now.factor, now.write_quorum, now.pace, members
+            self._node_id,
+            is_current,
+            now.epoch,
+            now.is_settled,
+            now.slots_moving,
+            now.factor,
+            now.write_quorum,
+            now.pace,
+            members,
         )
 
     @endpoint("POST", "/membership", "ChangeMembership")
@@ -83,9 +103,9 @@ class MembershipAdmin:
         return (await self._moves.changes.set_pace(asked)).pace
 
     @endpoint("POST", "/nodes/{node}/durability", "CountDurability")
-    async def count(self, asked: OfNode) -> Durability:
+    async def count(self, asked: Count) -> Durability:
         """Have a node begin to verify all copies of all objects, unless it is doing so."""
-        return self._moves.count_copies()
+        return self._moves.count_copies(mends=asked.mends)
 
     @endpoint("GET", "/nodes/{node}/durability", "GetDurability")
     async def counted(self, asked: OfNode) -> Durability:

@@ -98,6 +98,7 @@ class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True):
     problems: list[str]
     epoch: int = 0
     slots_moving: int = 0
+    are_moves_paused: bool = False
     replicas: int
     write_quorum: int
     can_spare_a_node: bool

@@ -139,10 +139,12 @@ class Uninitialised:
             )
         if not self.topology.is_serving:
             return f"{self._node_id} is not a member, as far as it knows; run `amberio members add` ({faults})"
+        otherwise = "if this disk was never used, stop this node and run it once with --init"
+        if self.topology.epoch:
+            otherwise = "give up on them with `amberio members dead`"
         return (
             f"{self._node_id} is uninitialised: it asks the others whether its disk is new, and waits for "
-            f"{', '.join(silent)}; start them, or if this disk was never used, stop this node and run it once with "
-            "--init" + (f" ({faults})" if faults else "")
+            f"{', '.join(silent)}; start them, or {otherwise}" + (f" ({faults})" if faults else "")
         )
 
     async def has_compared(self, within_s: float) -> bool:

@@ -9,15 +9,16 @@ from msgspec import Meta
 from msgspec.structs import asdict, replace
 
 from impl.config.file import NODE_ID, NODES_MAX
+from impl.config.settings import Settings
 from impl.errors import Conflict, InvalidArgument, Overloaded
+from impl.node.moving.addresses import check_address, check_distinct
 from impl.node.moving.calls import Calls, GetProgress, GetUsage, Progress
 from impl.node.moving.register import MembershipRegister
 from impl.node.node import Node
 from impl.protocol.membership import Member, Membership, goal, wanting
 
 ATTEMPTS_MAX: Final = 10
-_PORT: Final = r"([1-9]\d{0,3}|[1-5]\d{4}|6[0-4]\d{3}|65[0-4]\d\d|655[0-2]\d|6553[0-5])"
-HostAndPort = Annotated[str, Meta(pattern=rf"^[][A-Za-z0-9_.:-]{{1,253}}:{_PORT}$")]
+HostAndPort = Annotated[str, Meta(max_length=260)]
 Copies = Annotated[int, Meta(ge=1, le=16)]
 
 
@@ -66,18 +67,19 @@ class Plan(msgspec.Struct, frozen=True):
 class Changes:
     """Carries out such requests at one node. Methods raise AmberioError; after OutcomeUnknown, ask again."""
 
-    def __init__(self, node: Node, register: MembershipRegister, calls: Calls) -> None:
+    def __init__(self, node: Node, settings: Settings, register: MembershipRegister, calls: Calls) -> None:
         self._node = node
+        self._settings = settings
         self._register = register
         self._calls = calls
 
     async def change(self, asked: MembershipChange) -> Plan:
         """Record what is wanted, unless it is a dry run; the slots follow in the background."""
         now = await self._register.read()
-        wanted = _changed(now, asked)
+        wanted = _changed(now, asked, self._settings)
         usage = await self._calls.ask_all(self.nodes_up(), GetUsage(), int)
         if not asked.dry_run:
-            wanted = await self._update(lambda latest: _changed(latest, asked))
+            wanted = await self._update(lambda latest: _changed(latest, asked, self._settings))
         held = sum(node in usage for group in now.groups for node in group.nodes)
         slot_bytes = sum(usage.values()) / max(1, held)
         gains, losses = differences(wanted)
@@ -115,17 +117,25 @@ def differences(now: Membership) -> tuple[dict[str, int], dict[str, int]]:
     return dict(gains), dict(Counter(node for old, new in pairs for node in old if node not in new))
 
 
-def _changed(now: Membership, asked: MembershipChange) -> Membership:
+def _changed(now: Membership, asked: MembershipChange, settings: Settings) -> Membership:
     factor = asked.factor or now.factor
     write_quorum = asked.write_quorum or (now.write_quorum if factor == now.factor else factor // 2 + 1)
     wanted = wanting(now, [_member(now, change) for change in asked.nodes], factor, write_quorum)
     if len(wanted.nodes("active")) > NODES_MAX:
         raise Conflict(f"at most {NODES_MAX} nodes make a cluster; replace one instead")
+    for change in asked.nodes:
+        if change.address:
+            check_distinct(settings, wanted, change.node)
     return wanted
 
 
 def _member(now: Membership, change: NodeChange) -> Member:
     found = now.member(change.node)
+    for address in (change.address, change.peer_address):
+        if address is not None:
+            check_address(address)
+    if change.rack is not None and not change.rack.isprintable():
+        raise InvalidArgument(f"{change.rack!r} is no name of a rack; use printable characters")
     if found is None:
         if change.state != "active" or not change.address:
             known = ", ".join(now.present)
@@ -142,6 +152,8 @@ def _member(now: Membership, change: NodeChange) -> Member:
             )
         del fields["replaces"]
         fields["placed_as"] = old.placed_as or old.node
+        if change.node in now.nodes("active") and found.placed_as != fields["placed_as"]:
+            raise Conflict(f"{change.node} is a member already; remove {old.node}, or replace it by a new node")
     return found if is_further else replace(found, **fields)
 
 

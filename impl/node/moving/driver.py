@@ -5,16 +5,19 @@ The first live node drives. If several believe that they are the first, the regi
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from typing import Final
 
 from msgspec.structs import replace
 
 from impl.errors import AmberioError, NotReady
-from impl.model import replicated
-from impl.node.life.wiring import Common, Serving
+from impl.node.life.wiring import Common
 from impl.node.moving.calls import Calls, GetProgress, Progress
 from impl.node.moving.ledger import Entry, Ledger
 from impl.node.moving.register import MembershipRegister
-from impl.protocol.membership import Membership, advanced, finished, receivers, wanting
+from impl.protocol.membership import Membership, advanced, finished, receivers, repairing, wanting
+
+ABSENT_S: Final = 30
+"""How long dead replicas wait for a receiver that is down. If others stand in for it, its slots are copied twice."""
 
 
 class Driver:
@@ -23,7 +26,6 @@ class Driver:
     def __init__(
         self,
         common: Common,
-        serving: Serving,
         register: MembershipRegister,
         calls: Calls,
         ledger: Ledger,
@@ -31,14 +33,14 @@ class Driver:
     ) -> None:
         self._common = common
         self._epochs = common.record.epochs
-        self._serving = serving
         self._register = register
         self._calls = calls
         self._ledger = ledger
         self._progress = progress
         self.check_shards: Callable[[], Awaitable[None]]
         """Raises NotReady unless all shards of stripes are at their homes."""
-        self._next: Membership | None = None
+        self._next: Membership
+        self._planned_for: tuple[int, list[str]] | None = None
         self._verified = (0, "")
         self._down_since_s: dict[str, float] = {}
 
@@ -72,8 +74,12 @@ class Driver:
         return None
 
     async def _begin(self, now: Membership) -> Membership:
-        if self._next is None or self._next.epoch != now.epoch:
-            self._next = advanced(now)  # once, as placing all slots takes a while
+        now_s = self._common.clock.monotonic_s()
+        absent = [node for node, since_s in self._down_since_s.items() if now_s - since_s >= ABSENT_S]
+        if self._planned_for != (now.epoch, absent):  # once, as placing all slots takes a while
+            self._next, self._planned_for = advanced(now), (now.epoch, absent)
+            if not _receivers(self._next).isdisjoint(absent):
+                self._next = repairing(now, absent) or self._next
         ready = await self._await_receivers(self._next, lambda progress: progress.swept == now.epoch, "are ready")
         # these never return to an epoch in which tombstones are collected, and that takes all replicas
         if not all(group.is_quorum(ready) for group in self._next.slots_of if group.sides):
@@ -91,7 +97,7 @@ class Driver:
         """The nodes for which this holds; raises NotReady unless all receivers are among them."""
         answers = await self._calls.ask_all(moving.serving, GetProgress(), Progress)
         ready = {node for node, progress in answers.items() if holds(progress)}
-        if late := sorted({node for group in moving.slots_of for node in receivers(group)} - ready):
+        if late := sorted(_receivers(moving) - ready):
             raise NotReady(f"waiting until the receivers {what}: {', '.join(late)}")
         return ready
 
@@ -100,23 +106,16 @@ class Driver:
         self._progress.waits_for = "verifying the copies"
         moving = {slot for slot, group in enumerate(now.groups) if group.sides}
         after = self._verified[1] if self._verified[0] == now.move else ""
-        async for entries, began_after in self._ledger.pages(moving, after):
+        async for entries, began_after in self._ledger.pages(moving, after, mends=True):
             self._verified = (now.move, began_after)
             if self._epochs.current is not now:
                 raise NotReady("the membership has changed")
-            short = [entry for entry in entries if not _is_safe(now, entry)]
-            for entry in short:
-                await self._mend(now, entry)
-            if short:
+            if short := [entry for entry in entries if not _is_safe(now, entry)]:
                 raise NotReady(f"{short[0].path!r} has no verified copy on {', '.join(short[0].missing)}")
 
-    async def _mend(self, now: Membership, entry: Entry) -> None:
-        """Send an object to its replicas again: a write may have missed one, or a part has rotted."""
-        head = (await self._serving.reader.chosen_again(entry.path)).head
-        for version in head.versions if head is not None else ():
-            for ref in replicated(version.parts):
-                with suppress(AmberioError):  # the ledger tells
-                    await self._serving.uploads.spread_again(entry.slot, now.groups[entry.slot], ref)
+
+def _receivers(moving: Membership) -> set[str]:
+    return {node for group in moving.slots_of for node in receivers(group)}
 
 
 def _is_safe(now: Membership, entry: Entry) -> bool:

@@ -5,19 +5,21 @@ one found, and each part of each version has its digest. A body that is settled 
 eviction is on. A node keeps a slot on one disk, so losses of disks and of nodes are the same number.
 
 Of a coded body, every shard is read instead. Such an object survives what both its head and its weakest stripe do.
+
+A pass that *mends* sends an object again if a replica that answers, and is to keep it, has no good copy.
 """
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from typing import Final
 
 import msgspec
 
 from impl.bodies.shard import code_of
-from impl.cluster.epochs import Epochs
-from impl.doors import Clock
 from impl.errors import AmberioError, NoQuorum
 from impl.model import PartRef, ReplicaSet, replicated, slot_of
+from impl.node.life.wiring import Common, Serving
 from impl.node.moving.calls import Calls, CheckPart, CheckRows, Copies, Copy, outcomes
 from impl.node.moving.throttle import Throttle
 from impl.node.striping.holders import Holders, copies_in
@@ -84,12 +86,13 @@ class Durability(msgspec.Struct):
 class Ledger:
     """Verifies copies on all nodes. `latest` is this node's last pass."""
 
-    def __init__(self, epochs: Epochs, calls: Calls, throttle: Throttle, holders: Holders, clock: Clock) -> None:
-        self._epochs = epochs
+    def __init__(self, common: Common, serving: Serving, calls: Calls, throttle: Throttle, holders: Holders) -> None:
+        self._epochs = common.record.epochs
+        self._serving = serving
         self._calls = calls
         self._throttle = throttle
         self._holders = holders
-        self._clock = clock
+        self._clock = common.clock
         self.latest = Durability()
 
     def survives(self, entry: Entry) -> Survives:
@@ -98,11 +101,12 @@ class Ledger:
         of_head = Survives(len(entry.verified) - 1, len(racks) - 1)
         return of_head if entry.shards is None else _weakest((of_head, entry.shards.survives))
 
-    async def count(self) -> None:
+    async def count(self, *, mends: bool) -> None:
         """Fill `latest` with a pass over all objects."""
         found = self.latest
         try:
-            async for entries, _ in self.pages(range(len(self._epochs.current.groups)), with_shards=True):
+            slots = range(len(self._epochs.current.groups))
+            async for entries, _ in self.pages(slots, with_shards=True, mends=mends):
                 for entry in entries:
                     self._add(found, entry)
         except AmberioError as error:
@@ -113,10 +117,10 @@ class Ledger:
     async def of_path(self, path: str) -> Entry | None:
         """The entry of one object; None if there is no such object. Raises NoQuorum."""
         answers = await self._ask(CheckRows(only=(path,)), [self._locate(path)[0]])
-        return next(iter(await self._entries([path], answers, with_shards=True)), None)
+        return next(iter(await self._entries([path], answers, with_shards=True, mends=False)), None)
 
     async def pages(
-        self, slots: Collection[int], after: str | None = "", *, with_shards: bool = False
+        self, slots: Collection[int], after: str | None = "", *, with_shards: bool = False, mends: bool
     ) -> AsyncIterator[tuple[list[Entry], str]]:
         """The entries of these slots in pages, each with the path after which it began. Raises NoQuorum."""
         while after is not None:
@@ -125,7 +129,7 @@ class Ledger:
             until = min((each.until for each in answers.values() if each.until is not None), default=None)
             listed = {path for each in answers.values() for path in each.copies if until is None or path <= until}
             paths = sorted(path for path in listed if self._locate(path)[0] in slots)
-            yield await self._entries(paths, answers, with_shards=with_shards), after
+            yield await self._entries(paths, answers, with_shards=with_shards, mends=mends), after
             after = until
 
     def _locate(self, path: str) -> tuple[int, ReplicaSet]:
@@ -142,21 +146,42 @@ class Ledger:
             raise NoQuorum(f"without {silent}, it is unknown which objects there are")
         return answers
 
-    async def _entries(self, paths: list[str], answers: Mapping[str, Copies], *, with_shards: bool) -> list[Entry]:
+    async def _entries(
+        self, paths: list[str], answers: Mapping[str, Copies], *, with_shards: bool, mends: bool
+    ) -> list[Entry]:
         found = {path: self._copies(path, answers) for path in paths}
         newest = {path: max(of.values(), key=lambda copy: copy.accepted) for path, of in found.items() if of}
         entries = {
             path: await self._entry(path, copy, found[path]) for path, copy in newest.items() if not copy.is_tombstone
         }
-        if late := tuple(path for path, entry in entries.items() if answers.keys() & entry.missing):
-            await self._clock.sleep(IN_FLIGHT_S)
-            again = await self._calls.ask_all(answers, CheckRows(only=late), Copies)
-            for path in late:
-                entries[path] = await self._entry(path, newest[path], self._copies(path, again))
+        late = [path for path, entry in entries.items() if answers.keys() & entry.missing]
+        entries |= await self._again(late, newest, answers)
+        if mends:
+            mended = [path for path in late if await self._mend(entries[path], answers)]
+            entries |= await self._again(mended, newest, answers)
         for path, entry in entries.items() if with_shards else ():
             if stripes := [ref for ref in dict.fromkeys(newest[path].parts) if ref.code is not None]:
                 entries[path] = msgspec.structs.replace(entry, shards=await self._shards(entry.slot, stripes))
         return list(entries.values())
+
+    async def _again(self, paths: list[str], newest: Mapping[str, Copy], nodes: Collection[str]) -> dict[str, Entry]:
+        if not paths:
+            return {}
+        await self._clock.sleep(IN_FLIGHT_S)
+        answers = await self._calls.ask_all(nodes, CheckRows(only=tuple(paths)), Copies)
+        return {path: await self._entry(path, newest[path], self._copies(path, answers)) for path in paths}
+
+    async def _mend(self, entry: Entry, answering: Collection[str]) -> bool:
+        """A write may have missed a replica, or a part has rotted. True if it was worth a try."""
+        group = self._locate(entry.path)[1]
+        if not any(node in answering and node in entry.missing for node in group.target.nodes):
+            return False
+        with suppress(AmberioError):  # the next look at its copies tells
+            head = (await self._serving.reader.chosen_again(entry.path)).head
+            for ref in (ref for version in (head.versions if head else ()) for ref in replicated(version.parts)):
+                await self._serving.uploads.spread_again(entry.slot, group, ref)
+                await self._throttle.spend(ref.size_bytes)
+        return True
 
     async def _shards(self, slot: int, stripes: Sequence[PartRef]) -> Shards:
         racks = {member.node: member.rack for member in self._epochs.current.members}

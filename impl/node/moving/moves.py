@@ -47,17 +47,17 @@ class Moves(Collector):
         self.epochs = common.record.epochs
         self.register = MembershipRegister(node, self.epochs)
         self.calls = Calls(node.node_id, common.peers)
-        self.changes = Changes(node, self.register, self.calls)
+        self.changes = Changes(node, common.settings, self.register, self.calls)
         self.progress = progress = Progress()
         self._throttle = throttle = Throttle(self.epochs, common.clock, self._highest_load)
-        self.ledger = Ledger(self.epochs, self.calls, throttle, striping.holders, common.clock)
+        self.ledger = Ledger(common, serving, self.calls, throttle, striping.holders)
         self.calls.answer = Inventory(common, serving.replica, node.load, progress, quiet).answer
         copier = Copier(common, serving, self.calls)
         new_transfer = partial(Transfer, common, serving.coordinator, copier, self.calls, throttle, progress)
         mover = Mover(common, self.register, new_transfer, progress)
         serving.coordinator.drop_lost = mover.drop_lost
         serving.coordinator.check_unfinished = Unfinished(common, self.calls).check
-        driver = Driver(common, serving, self.register, self.calls, self.ledger, progress)
+        driver = Driver(common, self.register, self.calls, self.ledger, progress)
         driver.check_shards = striping.check_settled
         looks = {"recording the epoch": common.record.keep, "moving": mover.look, "driving moves": driver.look}
         rest = every(common.clock, EVERY_S)
@@ -79,11 +79,11 @@ class Moves(Collector):
             for task in self.tasks:
                 task.start()
 
-    def count_copies(self) -> Durability:
+    def count_copies(self, *, mends: bool) -> Durability:
         """Begin a pass of the ledger, unless one is running; returns it."""
         if self._counting is None or self._counting.done():
             self.ledger.latest = Durability(self._common.clock.now_ms(), factor=self.epochs.current.placement.factor)
-            self._counting = asyncio.get_running_loop().create_task(self.ledger.count())
+            self._counting = asyncio.get_running_loop().create_task(self.ledger.count(mends=mends))
         return self.ledger.latest
 
     async def close(self) -> None:

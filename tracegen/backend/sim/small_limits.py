@@ -51,6 +51,7 @@ SMALL: Final[Mapping[str, Mapping[str, tuple[int, ...]]]] = {
         "ROUNDS_BLOCK": (2, 10),
         "BEHIND_BYTES_MAX": (4 * PIECE_BYTES,),
     },
+    "impl.node.moving.driver": {"ABSENT_S": (0,)},
     "impl.node.moving.inventory": {"PAGE": _PAGE, "HEADS_BYTES_MAX": (400,)},
     "impl.node.moving.mover": {"PAGE": _PAGE},
     "impl.node.moving.transfer": {"PATHS_AT_ONCE_MAX": _AT_ONCE, "SLOTS_AT_ONCE": (7,)},

@@ -54,7 +54,7 @@ function update(status) {
   cluster = status;
   patch(
     $("about"),
-    `${counted(status.replicas, "replica")} of each object, ${status.write_quorum} to acknowledge a write · epoch ${status.epoch}${status.slots_moving ? `, ${counted(status.slots_moving, "slot")} moving` : ""} · seen from ${status.seen_from}`,
+    `${counted(status.replicas, "replica")} of each object, ${status.write_quorum} to acknowledge a write · epoch ${status.epoch}${status.slots_moving ? `, ${counted(status.slots_moving, "slot")} moving` : ""}${status.are_moves_paused ? ", moves are paused" : ""} · seen from ${status.seen_from}`,
   );
   patch(
     $("problems"),
