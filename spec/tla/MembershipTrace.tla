@@ -114,8 +114,13 @@ InItsEpoch(e) ==
 (* combination of witnesses.  It evaluates a comparison just once.                         *)
 Once(guard) == guard = TRUE
 
+(* If the number of replicas changes, a quorum of those that stay may lack a write. *)
+Receivers(v) ==
+    IF Cardinality(v.source.replicas) = Cardinality(v.target.replicas) THEN Gaining(v)
+    ELSE v.target.replicas
+
 HaveReceived(v) ==
-    \A n \in Gaining(v) : \E e \in All(K_Receive) : Receive_node(e) = n /\ Receive_move(e) >= v.move
+    \A n \in Receivers(v) : \E e \in All(K_Receive) : Receive_node(e) = n /\ Receive_move(e) >= v.move
 
 Finishes(v, next) == next.epoch > v.epoch /\ next.source.replicas = v.target.replicas
 

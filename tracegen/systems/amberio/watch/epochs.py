@@ -40,6 +40,11 @@ def _holders(view: events.Enter) -> set[str]:
     return {*view.source, *view.target}
 
 
+def _receivers(view: events.Enter) -> set[str]:
+    """The new replicas; all of the target if the number of replicas changes."""
+    return set(view.target).difference(view.source if len(view.source) == len(view.target) else ())
+
+
 def _is_quorum(view: events.Enter, counted: Collection[str], *sizes: Callable[[int, int], int]) -> bool:
     return set(counted) <= _holders(view) and all(
         len(set(side).intersection(counted)) >= size(len(side), quorum)
@@ -130,7 +135,7 @@ class Epochs:
             (self._out.discard if event.node in event.source else self._out.add)(event.node)
         done = {each.node for each in self._received if each.move >= before.move}
         is_finished = event.epoch > before.epoch and set(event.source) == set(before.target)
-        return "HaveReceived(view[n])" if is_finished and not set(before.target) <= done.union(before.source) else ""
+        return "HaveReceived(view[n])" if is_finished and not _receivers(before) <= done else ""
 
     def _copy(self, event: events.Copy) -> str:
         register, node, moving = self._register, event.node, self._moves[event.move]
