@@ -95,6 +95,7 @@ SHOWN_BY: Final = {
     "move-leaves-floors": "members-rolling",
     "move-leaves-parts": "members-with-unnamed-parts",
     "move-leaves-paths-to-healing": "members-swapped",
+    "move-never-abandoned": "members-receiver-dies",
     "move-only-new-replicas-receive": "members-at-random",
     "move-quorum-of-the-source": "members-swapped",
     "move-quorum-of-the-target": "members-swapped",
