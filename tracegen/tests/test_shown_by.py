@@ -99,6 +99,7 @@ SHOWN_BY: Final = {
     "move-only-new-replicas-receive": "members-at-random",
     "move-quorum-of-the-source": "members-swapped",
     "move-quorum-of-the-target": "members-swapped",
+    "move-stalls-on-a-bad-part": "members-with-unnamed-parts",
     "naming-without-archive": "evicted-while-away",
     "new-tombstone-inherits-age": "deleted-again",
     "next-head-stays-set-aside": "refusals-end",
