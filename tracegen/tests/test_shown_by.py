@@ -95,6 +95,7 @@ SHOWN_BY: Final = {
     "move-leaves-floors": "members-rolling",
     "move-leaves-parts": "members-with-unnamed-parts",
     "move-leaves-paths-to-healing": "members-swapped",
+    "move-lists-old-rows": "members-lists-beside-old-rows",
     "move-never-abandoned": "members-receiver-dies",
     "move-only-new-replicas-receive": "members-at-random",
     "move-quorum-of-the-source": "members-swapped",
