@@ -90,6 +90,7 @@ SHOWN_BY: Final = {
     "move-copies-without-promises": "members-swapped",
     "move-drops-own-rows": "members-swapped",
     "move-ends-before-the-copy": "members-swapped",
+    "move-epoch-overwritten": "members-in-a-race",
     "move-keeps-old-replies": "members-swapped",
     "move-keeps-old-rows": "members-swapped",
     "move-leaves-floors": "members-rolling",

@@ -1,7 +1,8 @@
 """The operators of a simulated cluster (`systems/amberio/drills/operators.py`), who can look into its nodes.
 
 Time is exact here, so what a script waits for must happen while the load lasts. In the end, all nodes must also have
-dropped what has moved. There are two more steps, for runs in which no part is collected, evicted or lost:
+dropped what has moved. A change that is confirmed must be in the epoch that the answer names. There are two more
+steps, for runs in which no part is collected, evicted or lost:
 
     note parts              which parts all replicas of their slots have
     find parts              all replicas, whichever they are by now, must have those
@@ -33,21 +34,21 @@ class MembershipDrill(Operators):
         super().__init__(shape, seed)
         self._nodes = nodes
         self._noted: set[Part] = set()
-        self._left_behind: list[str] = []
+        self._problems: list[str] = []
 
     async def run(self, step: str) -> None:
         if step == "note parts":
             self._noted = self._replicated_parts()
         elif step == "find parts":
             lacking = sorted(self._noted - self._replicated_parts())
-            self._left_behind += (f"the part {digest[:12]} has not moved with slot {slot}" for slot, digest in lacking)
+            self._problems += (f"the part {digest[:12]} has not moved with slot {slot}" for slot, digest in lacking)
         else:
             await super().run(step)
 
     async def end(self) -> list[str]:
         found = await super().end()
         late, self.late = self.late, []  # a finding here, not an excuse
-        return found or late or self._left_behind
+        return found or late or self._problems
 
     async def start_node(self, node: SimNode) -> None:
         """Wait until the node serves, or is out: on an empty disk, it then starts only once it is added again."""
@@ -66,7 +67,11 @@ class MembershipDrill(Operators):
         with suppress(AmberioError):
             if topic == "pace":
                 return await node.run(changes.set_pace(msgspec.convert(request, PaceChange))) is not None
-            return await node.run(changes.change(msgspec.convert(request, MembershipChange))) is not None
+            asked = msgspec.convert(request, MembershipChange)
+            plan = await node.run(changes.change(asked))
+            if plan is not None and (now := inside.running.node.membership()).epoch == plan.epoch:
+                self._problems += (f"epoch {now.epoch} was confirmed without {what}" for what in _lacking(now, asked))
+            return plan is not None
         return False
 
     async def present(self) -> Collection[str]:
@@ -105,6 +110,19 @@ class MembershipDrill(Operators):
                 yield f"{node.name} is not in epoch {latest.epoch}"
             foreign = (row.path for row in inside.rows if node.name not in latest.groups[row.slot].nodes)
             yield from (f"{node.name} still has {path}, which has moved" for path in foreign)
+
+
+def _lacking(membership: Membership, asked: MembershipChange) -> Iterator[str]:
+    """What a change asks for, and the membership does not have. A node that is to go may be further out already."""
+    if asked.factor not in (None, membership.factor):
+        yield f"the factor {asked.factor}"
+    for change in asked.nodes:
+        member = membership.member(change.node)
+        is_placed = member is not None and member.state == "active"
+        if change.state is not None and is_placed != (change.state == "active"):
+            yield f"{change.node} being {change.state}"
+        if member is not None and change.weight not in (None, member.weight):
+            yield f"the weight {change.weight:g} of {change.node}"
 
 
 def _unless_struck_again(starting: asyncio.Task[None]) -> None:

@@ -3,6 +3,7 @@
 They follow the scenario's `changes`, each request at a node chosen by chance:
 
     add n4 n5, remove n1    one change; also `replace n1 n4`, `dead n2`, `weight n1 3`, `factor 5`
+    add n4 & remove n1      several changes at the same instant, each by an operator of its own
     auto 0.5                nodes that are down for so many seconds are declared dead
     pause, resume           each a step of its own
     settle                  wait until all slots have moved
@@ -88,7 +89,7 @@ class Operators(ABC):
                 while node in await self.present() and not self._is_over:  # noqa: ASYNC110 # as above
                     await asyncio.sleep(AGAIN_S)
             case _:
-                await self._insist("members", self._parsed(step))
+                await asyncio.gather(*(self._insist("members", self._parsed(each)) for each in step.split("&")))
 
     async def begin(self) -> None:
         """Start the script."""
