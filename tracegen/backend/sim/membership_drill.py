@@ -1,11 +1,12 @@
 """The operators of a simulated cluster (`systems/amberio/drills/operators.py`), who can look into its nodes.
 
 Time is exact here, so what a script waits for must happen while the load lasts. In the end, all nodes must also have
-dropped what has moved. A change that is confirmed must be in the epoch that the answer names. There are two more
+dropped what has moved. A change that is confirmed must be in the epoch that the answer names. There are three more
 steps, for runs in which no part is collected, evicted or lost:
 
     note parts              which parts all replicas of their slots have
     find parts              all replicas, whichever they are by now, must have those
+    audit ledger            what the durability ledger counts must be on the disks (`ledger_audit.py`)
 """
 
 import asyncio
@@ -19,10 +20,11 @@ from impl.errors import AmberioError
 from impl.node.moving.changes import MembershipChange, PaceChange
 from impl.protocol.membership import Membership
 from impl.storage.uses import Part
+from tracegen.backend.sim.ledger_audit import audit_ledger
 from tracegen.backend.sim.node import SimNode
 from tracegen.errors import StruckAgain
 from tracegen.scenario import ClusterShape
-from tracegen.systems.amberio.drills.operators import Operators, Request, Topic
+from tracegen.systems.amberio.drills.operators import AGAIN_S, Operators, Request, Topic
 
 OUT_AFTER_S: Final = 2.0
 
@@ -42,6 +44,8 @@ class MembershipDrill(Operators):
         elif step == "find parts":
             lacking = sorted(self._noted - self._replicated_parts())
             self._problems += (f"the part {digest[:12]} has not moved with slot {slot}" for slot, digest in lacking)
+        elif step == "audit ledger":
+            self._problems += await self._audit_ledger()
         else:
             await super().run(step)
 
@@ -82,6 +86,13 @@ class MembershipDrill(Operators):
 
     async def unfinished(self) -> list[str]:
         return [*self._unsettled(), *self._left_over()]
+
+    async def _audit_ledger(self) -> list[str]:
+        while not self._is_over:
+            if (found := await audit_ledger(self.chance.choice(self._nodes), self._nodes, self.shape)) is not None:
+                return found
+            await asyncio.sleep(AGAIN_S)
+        return ["the load ended before the ledger had made a pass"]
 
     def _replicated_parts(self) -> set[Part]:
         held, groups = {node.name: node.parts() for node in self._nodes}, self._latest().groups

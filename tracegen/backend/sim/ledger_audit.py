@@ -1,0 +1,92 @@
+"""Checks the durability ledger of a simulated cluster against its disks.
+
+Clients go on while the ledger counts, so the disks are read before and after its pass, and only objects that are the
+same both times are judged. The ledger may miss a copy, as that of a node that does not answer. It must not count one
+that is old or damaged, leave out an object, or promise that more may be lost than its copies allow.
+
+Shards are not looked at, and no part may be evicted.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from impl.errors import AmberioError
+from impl.model import NO_BALLOT, UPLOAD_PARTS_START, Ballot, ReplicaSet, slot_of
+from impl.node.moving.ledger import Entry, Ledger, Survives
+from tracegen.backend.sim.audit import digests_in
+from tracegen.backend.sim.node import SimNode
+from tracegen.backend.sim.vfs import is_intact
+from tracegen.scenario import ClusterShape
+
+
+class _Copy(NamedTuple):
+    """A row on a disk. `is_whole`: the parts of all its versions are there, and have the right bytes."""
+
+    accepted: Ballot
+    is_object: bool
+    is_whole: bool
+
+
+_Copies = Mapping[str, _Copy]
+"""The copies of one path, by node."""
+
+
+async def audit_ledger(at: SimNode, nodes: Sequence[SimNode], shape: ClusterShape) -> list[str] | None:
+    """Have the ledger of one node count. Returns one line for each false claim; None if the pass cannot be judged."""
+    if (inside := at.inside()) is None:
+        return None
+    moves, before = inside.running.moves, _on_disks(nodes)
+    membership = moves.epochs.current
+    entries = await at.run(_count(moves.ledger, len(membership.groups)))
+    if entries is None or moves.epochs.current is not membership:
+        return None
+    problems: list[str] = []
+    for path, copies in _on_disks(nodes).items():
+        group = membership.groups[slot_of(path, len(membership.groups))]
+        if copies == before.get(path):
+            problems += _false_copies(path, entries.get(path), copies, group)
+    for path, entry in entries.items():
+        promised, racks = moves.ledger.survives(entry), set(map(shape.rack_of, entry.verified))
+        if entry.verified and promised != (true := Survives(len(entry.verified) - 1, len(racks) - 1)):
+            problems.append(f"the ledger has {promised} for {path}, and its copies give {true}")
+    return problems
+
+
+async def _count(ledger: Ledger, slots: int) -> dict[str, Entry] | None:
+    try:
+        return {entry.path: entry async for entries, _ in ledger.pages(range(slots)) for entry in entries}
+    except AmberioError:
+        return None
+
+
+def _false_copies(path: str, entry: Entry | None, copies: _Copies, group: ReplicaSet) -> Iterator[str]:
+    held = {node: copy for node, copy in copies.items() if node in group.nodes}
+    chosen = max((copy.accepted for copy in held.values() if _is_chosen(copy, held, group)), default=NO_BALLOT)
+    current = {node: copy for node, copy in held.items() if copy.accepted >= chosen}
+    if entry is None and chosen != NO_BALLOT and all(copy.is_object for copy in current.values()):
+        yield f"the ledger leaves out {path}"
+    for node in entry.verified if entry else ():
+        if node not in current:
+            yield f"the ledger counts a copy of {path} on {node}, which lacks its latest write"
+        elif not current[node].is_whole:
+            yield f"the ledger counts a copy of {path} on {node}, where a part is missing or damaged"
+
+
+def _is_chosen(copy: _Copy, held: _Copies, group: ReplicaSet) -> bool:
+    return group.is_quorum([node for node, other in held.items() if other.accepted == copy.accepted])
+
+
+def _on_disks(nodes: Sequence[SimNode]) -> dict[str, dict[str, _Copy]]:
+    """The copies of each path on the nodes that run."""
+    found: dict[str, dict[str, _Copy]] = {}
+    for node in nodes:
+        if (inside := node.inside()) is None:
+            continue
+        unreadable = node.disk.unreadable
+        intact = {part for part, body in node.parts().items() if part[1] not in unreadable and is_intact(part[1], body)}
+        for path, slot, register in inside.rows:
+            if register is not None and not path.startswith(UPLOAD_PARTS_START):
+                head = register.head
+                is_whole = head is None or all((slot, digest) in intact for digest in digests_in(head))
+                found.setdefault(path, {})[node.name] = _Copy(register.accepted, bool(head and head.versions), is_whole)
+    return found
