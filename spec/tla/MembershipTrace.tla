@@ -120,7 +120,8 @@ Receivers(v) ==
     ELSE v.target.replicas
 
 HaveReceived(v) ==
-    \A n \in Receivers(v) : \E e \in All(K_Receive) : Receive_node(e) = n /\ Receive_move(e) >= v.move
+    \A n \in Receivers(v) :
+        \E e \in All(K_Receive) : Receive_node(e) = n /\ Receive_move(e) >= v.move
 
 Finishes(v, next) == next.epoch > v.epoch /\ next.source.replicas = v.target.replicas
 

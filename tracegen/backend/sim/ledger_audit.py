@@ -54,7 +54,7 @@ async def audit_ledger(at: SimNode, nodes: Sequence[SimNode], shape: ClusterShap
 
 async def _count(ledger: Ledger, slots: int) -> dict[str, Entry] | None:
     try:
-        return {entry.path: entry async for entries, _ in ledger.pages(range(slots)) for entry in entries}
+        return {entry.path: entry async for entries, _ in ledger.pages(range(slots), mends=False) for entry in entries}
     except AmberioError:
         return None
 
