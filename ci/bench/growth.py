@@ -57,9 +57,12 @@ def _objects(home: Path, count: int) -> None:
 
 def _nodes(home: Path, count: int) -> None:
     with stores.amberio(home, count) as target:
-        written = Load("PUT", keys("objects", 1000), BODY_BYTES)
+        written = Load("PUT", keys("objects", 6000), BODY_BYTES)  # more than a page on each node
         send_once(target.host, written)
         _print_costs(target.name, target, written.targets)
+        cpu_s = target.cpu_s()
+        time.sleep(SECONDS)
+        print(f"  at rest, each node takes {(target.cpu_s() - cpu_s) / SECONDS / count:.1%} of a core")
         if count == 3:
             target.processes[-1].kill()
             after = send_once(target.host, Load("PUT", written.targets[:100], BODY_BYTES, connections=1))

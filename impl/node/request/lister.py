@@ -18,6 +18,7 @@ from bisect import bisect_right
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from itertools import chain
+from math import ceil, sqrt
 from typing import Final
 
 import msgspec
@@ -45,6 +46,8 @@ OWN_DISK_S: Final = 0.5
 """How long to wait for this node's own heads once a quorum of others has answered."""
 SCAN_LIMIT_MAX: Final = 1001
 """The largest limit of later scans for one page, if the first did not find enough."""
+DEVIATIONS: Final = 4
+"""By how many standard deviations a node is asked for more than its share of a page."""
 
 
 class Listing(msgspec.Struct, frozen=True):
@@ -124,6 +127,10 @@ class Lister:
         self._quorum = max(group.both_quorums() for group in self._replica_sets)
         everywhere = {node for node in self._nodes if all(node in group.nodes for group in self._replica_sets)}
         self._has_only_own = everywhere if topology.epoch else set(self._nodes)
+        sides = (side for group in self._replica_sets for side in group.sides or (group,))
+        self._any_may_miss = min(len(side.nodes) - side.both_quorums() for side in sides)
+        held = Counter(node for group in topology.groups for node in group.nodes)
+        self._shares = {node: held[node] / len(topology.groups) for node in self._nodes}
 
     def forget_replies(self) -> None:
         """Ignore all replies so far: a node lost its disk, and may have sent some of them (spec: Meet)."""
@@ -144,7 +151,7 @@ class Lister:
         may_pack = self._holds_all and bool(prefix)  # else the answers have other slots, or system paths
         scan = wire.Scan(prefix, after, limit + 1, False, with_tombstones=False, may_pack=may_pack)
         epoch = self._reply_epoch
-        pages = await self._scan(scan)
+        pages = await self._scan(scan, by_share=True)
         items = self._packed_alike(pages) if epoch == self._reply_epoch else None
         if items is None:
             page = await self._merge(msgspec.structs.replace(scan, may_pack=False), (epoch, pages))
@@ -167,10 +174,10 @@ class Lister:
         with_system = prefix.startswith(SYSTEM_START)
         items: list[tuple[str, Head]] = []
         scans: tuple[str, ...] = ()
-        scan_limit = limit + 1
+        scan_limit, begin = limit + 1, after
         while True:
             scan = msgspec.structs.replace(scan, after=after, limit=scan_limit)
-            epoch, pages = first or (self._reply_epoch, await self._scan(scan))
+            epoch, pages = first or (self._reply_epoch, await self._scan(scan, by_share=after == begin))
             answers, first = {node: self._answer(node, page) for node, page in pages.items()}, None
             merged = tuple(answer.event for answer in answers.values() if answer.event)
             scan_limit = max(scan_limit, min(4 * scan_limit, SCAN_LIMIT_MAX))
@@ -203,14 +210,16 @@ class Lister:
         rows = await self._store.scan(prefix, None, 1, with_tombstones=False)
         return bool(rows.registers)
 
-    async def _scan(self, scan: wire.Scan) -> dict[str, _Page]:
-        """The rows of enough nodes to include both quorums of every slot."""
+    async def _scan(self, scan: wire.Scan, *, by_share: bool) -> dict[str, _Page]:
+        """The rows of enough nodes to include both quorums of every slot.
+
+        `by_share`: each is asked only for its likely part of the page. That is wrong for a node with rows of slots that
+        it has lost, so only the first scan of a page does so.
+        """
         brief = msgspec.structs.replace(scan, with_heads=scan.with_tombstones or not self._holds_all)
-        own = asyncio.create_task(self._scan_at(self._node_id, scan))
-        scans = [
-            own,
-            *(asyncio.create_task(self._scan_at(node, brief)) for node in self._nodes if node != self._node_id),
-        ]
+        own = asyncio.create_task(self._scan_at(self._node_id, scan, by_share))
+        others = (node for node in self._nodes if node != self._node_id)
+        scans = [own, *(asyncio.create_task(self._scan_at(node, brief, by_share)) for node in others)]
         answers: dict[str, _Page] = {}
         reasons: list[str] = []
         try:
@@ -233,7 +242,9 @@ class Lister:
         answer = own.result()[1] if own.done() else None
         return {self._node_id: answer} if isinstance(answer, _Page) else {}
 
-    async def _scan_at(self, node: str, scan: wire.Scan) -> tuple[str, _Page | AmberioError]:
+    async def _scan_at(self, node: str, scan: wire.Scan, by_share: bool) -> tuple[str, _Page | AmberioError]:
+        if by_share:
+            scan = msgspec.structs.replace(scan, limit=_likely_most(scan.limit, self._shares.get(node, 1.0)))
         try:
             if node == self._node_id:
                 rows = await answer_scan(self._store, self._tracer, scan)
@@ -260,6 +271,8 @@ class Lister:
 
     def _suffices(self, answers: dict[str, _Page]) -> bool:
         """Has a quorum of every replica set answered? Many nodes may be missing, if they share none: a whole rack."""
+        if sum(node not in answers for node in self._nodes) <= self._any_may_miss:
+            return True  # without a look at each of perhaps a thousand sets
         return all(group.is_quorum(answers) for group in self._replica_sets)
 
     async def _take_deletions(self, answers: dict[str, _Answer], horizon: bytes | None) -> set[str]:
@@ -349,6 +362,15 @@ class Lister:
             return await self._peers.at(node, paths, self._timing.step_s)
         except AmberioError:
             return Rows([], has_more=True)
+
+
+def _likely_most(paths: int, share: float) -> int:
+    """How many of so many paths a node with this share of the slots has at most, in all but rare cases.
+
+    Paths are hashed to slots, so the number is binomial. If there are more, the page takes another round trip.
+    """
+    mean = paths * share
+    return min(paths, ceil(mean + DEVIATIONS * (sqrt(mean) + 1)))
 
 
 def _alike(answers: Collection[_Answer], quorum: int) -> dict[str, Head | None]:

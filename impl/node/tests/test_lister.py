@@ -8,12 +8,15 @@ from typing import Any
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from impl.cluster.handshake import NodeIdentity
 from impl.cluster.wire import Scan
 from impl.errors import NotReady
-from impl.model import Ballot, Head, Register, ReplicaSet, Rows
+from impl.model import Ballot, Head, Register, ReplicaSet, Rows, slot_of
 from impl.node.limits import Timing
 from impl.node.request.lister import Lister
 from impl.node.tests.rig import seen_by
+from impl.node.topology import Topology
+from impl.protocol.placement import Site, place
 from impl.trace import NoTrace
 
 NODE = "n1"
@@ -75,6 +78,28 @@ def test_a_list_of_everything_has_all_objects_and_no_system_path(paths: list[str
 def test_system_paths_are_listed_only_on_request(paths: list[str], limit: int) -> None:
     expected = sorted({path for path in paths if path.startswith("/")}, key=str.encode)
     assert asyncio.run(every_path(lister(paths), "/", limit)) == expected
+
+
+def test_a_page_of_a_large_cluster_is_one_round_trip_with_little_more_than_its_own_rows() -> None:
+    nodes = [f"n{number}" for number in range(1, 17)]
+    groups = [ReplicaSet(holders, 2) for holders in place([Site(node, node) for node in nodes], 3, 256)]
+    paths = [f"{number:04}" for number in range(6000)]
+    stores = {node: OneStore([path for path in paths if node in groups[slot_of(path, 256)].nodes]) for node in nodes}
+    sent: list[int] = []
+
+    async def scan(node: str, scan: Scan, timeout_s: float) -> Rows:
+        rows = await stores[node].scan(scan.prefix, scan.after, scan.limit, scan.with_older, scan.with_tombstones)
+        sent.append(len(rows.registers))
+        return rows
+
+    store: Any = stores[NODE]
+    peers: Any = SimpleNamespace(scan=scan)
+    topology = Topology(NodeIdentity(NODE, 1, "c0ffee"), nodes, groups)
+    listing = Lister(topology, store, peers, peers, NoTrace(), timing=Timing())
+    page = asyncio.run(listing.page("", 1000, None, include_deleted=False))
+    assert [path for path, _ in page.items] == paths[:1000]
+    assert len(sent) == len(nodes) - 1
+    assert sum(sent) < 1.5 * 3 * 1000
 
 
 def test_a_list_does_not_count_what_a_replica_reported_before_its_disk_was_lost() -> None:
