@@ -128,8 +128,8 @@ class Inventory:
         return Copy(register.accepted, not versions, inline_bytes, tuple(ref for each in needed for ref in each.parts))
 
     def _database_bytes(self) -> int:
-        common = self._common
-        places = common.settings.node(common.topology.node_id).disks
-        return sum(
-            engines.size_bytes(common.settings.storage.engine, place.path, common.doors.disk) for place in places
-        )
+        common, size_bytes = self._common, 0
+        for place in common.settings.node(common.topology.node_id).disks:
+            with suppress(OSError):  # an estimate can do without a disk that fails
+                size_bytes += engines.size_bytes(common.settings.storage.engine, place.path, common.doors.disk)
+        return size_bytes
