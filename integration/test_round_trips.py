@@ -111,3 +111,15 @@ def test_an_s3_request_is_one_round_trip(tapped: Tapped, operation: str, argumen
     frames, renewals = tapped.frames(), tapped.leased_reads() - before
     assert Counter(ask=frames["ask"], scan=frames["scan"]) == Counter({frame: 2 * REPEATS})
     assert renewals < 2 * REPEATS, "each request has read its bucket"
+
+
+def test_a_part_that_is_sent_again_is_three_round_trips(tapped: Tapped) -> None:
+    """Its upload is read before the write, and again after it, as it may have ended meanwhile."""
+    s3 = tapped.nodes.client()
+    s3.create_bucket(Bucket="trips")
+    part = OBJECT | {"UploadId": s3.create_multipart_upload(**OBJECT)["UploadId"], "PartNumber": 1}
+    s3.upload_part(**part)
+    tapped.frames()
+    for _ in range(REPEATS):
+        s3.upload_part(**part)
+    assert tapped.frames()["ask"] == 3 * 2 * REPEATS

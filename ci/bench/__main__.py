@@ -25,6 +25,7 @@ BENCHMARKS = (
     "replacing",
     "growth",
     "tracing",
+    "alternatives",
     "tombstones",
     "volumes",
     "log_tier",

@@ -97,13 +97,14 @@ def fill(file: Path, paths: list[str]) -> None:
     body = bytes(BODY_BYTES)
     etag = hashlib.sha256(body).hexdigest()[:32]
     for first in range(0, len(paths), AT_ONCE):
-        rows = [_row(path, body, etag) for path in paths[first : first + AT_ONCE]]
+        rows = [row(path, body, etag) for path in paths[first : first + AT_ONCE]]
         database.commit(connection, partial(connection.executemany, PUT, rows))
         database.copy_back(connection)
     connection.close()
 
 
-def _row(path: str, body: bytes, etag: str) -> Row:
+def row(path: str, body: bytes, etag: str) -> Row:
+    """The row of an object that was written once."""
     recent = (Applied(f"write-{path}", 1, etag, len(body), False),)
     head = Head(1, False, etag, len(body), "application/octet-stream", 1_700_000_000_000, body, (), recent)
     return row_of(path, slot_of(path), Register(Ballot(2, "n1"), Ballot(0, "n1"), head))

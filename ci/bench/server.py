@@ -4,6 +4,7 @@
 ratios, not absolute numbers. A store that is not installed is left out, and the table says so.
 """
 
+import hashlib
 import shutil
 import sys
 import tempfile
@@ -97,6 +98,7 @@ def main(
                 rows[case.name][name] = row
                 print(f"{row.store}: {case.name}: {row.measured.per_s:,.1f} a second", file=sys.stderr)
     _print(rows)
+    print(f"\nOne core hashes {_md5_mib_s():,.0f} MiB a second with MD5, which bounds a large PUT.")
 
 
 def measure(target: Target, load: Load, seconds: int) -> Row:
@@ -118,6 +120,12 @@ def _rows(target: Target, wanted: Sequence[Case], seconds: int) -> Iterator[Row]
             written.append(case.needs)
         time.sleep(0.5)  # for replicas that no quorum has waited for
         yield measure(target, case.load, seconds)
+
+
+def _md5_mib_s() -> float:
+    body, began_s = bytes(64 * MIB), time.process_time()
+    hashlib.md5(body)
+    return 64 / (time.process_time() - began_s)
 
 
 def _print(rows: dict[str, dict[str, Row]]) -> None:
