@@ -88,20 +88,12 @@ async def start_node(
     tiering = await _tiering(common, serving) if settings.archive.kind != "none" else None
     rejoiner = _rejoiner(common, serving)
     upkeep = _upkeep(common, serving, tiering, opened.room)
-    server = PeerServer(common.endpoint, common.peers, serving.replica, common.parts)
+    server = _peer_server(common, serving, upkeep)
     striping = server.shards = Striping(common, serving, lambda: upkeep.gc.grace_s, upkeep.until_collection)
-    server.on_recall = serving.leases.release
-    server.on_meet = _on_meet(common, serving, upkeep)
     recoverer = Recoverer(common.store, serving.coordinator, common.clock)
     recovering = BackgroundTask("recovering", recoverer.look, recoverer.until_more, rests_first=True)
     rejoining = BackgroundTask("rejoining", rejoiner.look, every(common.clock, REJOIN_EVERY_S), rests_first=False)
-    marking = BackgroundTask("marks", common.marks.keep, every(common.clock, MARKS_EVERY_S), rests_first=True)
-    common.marks.on_risen = server.report_marks
-    common.store.raise_marks(common.marks)
-    common.marks.on_old_copies = partial(common.store.leave, reason=OLD_COPY)
-    # not on a replaced disk, nor on an old copy of one
-    serving.coordinator.knows_its_claims = lambda: common.store.life == FIRST and common.marks.is_confirmed
-    serving.reader.on_behind, server.on_behind = upkeep.repair.is_behind, upkeep.repair.on_report
+    marking = _marking(common, serving, server)
     seeing_room = BackgroundTask("room", opened.room.look, every(common.clock, ROOM_EVERY_S), rests_first=True)
     await rejoiner.trace_loss()
     kind = Node if settings.log.backend == "none" else LoggedNode
@@ -149,6 +141,24 @@ async def start_node(
     for service in logged:
         running.run(service)
     return running
+
+
+def _peer_server(common: Common, serving: Serving, upkeep: "_Upkeep") -> PeerServer:
+    server = PeerServer(common.endpoint, common.peers, serving.replica, common.parts)
+    server.on_recall = serving.leases.release
+    server.on_meet = _on_meet(common, serving, upkeep)
+    serving.reader.on_behind, server.on_behind = upkeep.repair.is_behind, upkeep.repair.on_report
+    return server
+
+
+def _marking(common: Common, serving: Serving, server: PeerServer) -> BackgroundTask:
+    """Wire up the marks that give away an old copy of a disk; returns the task that records those of other nodes."""
+    common.marks.on_risen = server.report_marks
+    common.store.raise_marks(common.marks)
+    common.marks.on_old_copies = partial(common.store.leave, reason=OLD_COPY)
+    # not on a replaced disk, nor on an old copy of one
+    serving.coordinator.knows_its_claims = lambda: common.store.life == FIRST and common.marks.is_confirmed
+    return BackgroundTask("marks", common.marks.keep, every(common.clock, MARKS_EVERY_S), rests_first=True)
 
 
 def _in_use(common: Common, serving: Serving, server: PeerServer, striping: Striping, tiering: Tiering | None) -> InUse:
