@@ -1,7 +1,7 @@
 """Keeps copying and verifying below the rate that operators have set, and to the time that clients leave.
 
-Work comes in short batches. After each, the worker rests: not at all in an idle cluster, and for longer the busier the
-busiest node is with requests. It never stops, as missing copies are a risk, too.
+Work comes in short batches, one at a time. After each, the worker rests: not at all in an idle cluster, and for longer
+the busier the busiest node is with requests. It never stops, as missing copies are a risk, too.
 """
 
 import asyncio
@@ -16,8 +16,6 @@ BURST_S: Final = 0.05
 LOOK_S: Final = 0.5
 SHARE_MIN: Final = 0.15
 """The share of the time that a worker takes even from clients that leave none."""
-BUSY_SHARE: Final = 0.5
-"""Below this load, two workers copy at once, so that one reads from the source while the other writes."""
 REST_S_MAX: Final = 0.5
 """A batch that took long has waited for a node or a slow disk, and used little."""
 
@@ -34,11 +32,6 @@ class Throttle:
         self._load = 0.0
         self._ask_at_s = self._paid_s
         self._asking: asyncio.Task[None] | None = None
-
-    @property
-    def workers(self) -> int:
-        """How many batches may be in progress at once."""
-        return 1 if self._load >= BUSY_SHARE else 2
 
     async def spend(self, size_bytes: int) -> None:
         """Account for bytes that were moved, and wait until the rate allows more."""

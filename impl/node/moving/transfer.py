@@ -12,7 +12,6 @@ Nothing of this is recorded. After an error it goes on where it was; after a res
 
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from itertools import chain
 from typing import Final
 
 from impl.errors import NeverWritten, NotReady, PeerError
@@ -148,14 +147,10 @@ class Transfer:
         until = min((end for _, end in pages.values() if end is not None), default=None)
         listed = {path for paths, _ in pages.values() for path in paths if until is None or path <= until}
         paths, fenced = sorted(listed - self._copied), {node: self._slots_of[node] for node in pages}
-        batches = (paths[first : first + PATHS_AT_ONCE_MAX] for first in range(0, len(paths), PATHS_AT_ONCE_MAX))
-
-        async def work() -> list[str]:
-            return [line for batch in batches for line in await self._take_batch(batch, fenced)]
-
-        lines, stopped = await outcomes({f"worker {number}": work() for number in range(self._throttle.workers)})
-        self._check_wanted()
-        if failures := [*stopped, *chain.from_iterable(lines.values())]:
+        failures = []
+        for first in range(0, len(paths), PATHS_AT_ONCE_MAX):
+            failures += await self._take_batch(paths[first : first + PATHS_AT_ONCE_MAX], fenced)
+        if failures:
             raise NotReady(f"{len(failures)} paths are not copied, such as {failures[0]}")
         return until
 
