@@ -75,6 +75,9 @@ def cases() -> Iterator[Case]:
         yield Case(f"GET {name}", replace(load, method="GET", body_bytes=0), load)
     yield Case("GET 64 KiB of 64 MiB", Load("GET", large.targets, 0, 4, {"range": "bytes=1048576-1114111"}), large)
     yield Case("LIST 1,000", Load("GET", [f"{stores.BUCKET}?list-type=2&prefix=4096%2F"], 0, 4), small)
+    many = Load("PUT", keys("many", 10_000))
+    pages = [f"{stores.BUCKET}?list-type=2&prefix=many%2F&start-after=many%2F{at:06}" for at in range(0, 10_000, 1000)]
+    yield Case("LIST pages of 10,000", Load("GET", pages, 0, 1), many)
     yield Case("PUT 4 KiB, new keys", replace(small, targets=keys("new", 40_000)))
     for name, load in written.items():
         yield Case(f"PUT {name}", load, load)

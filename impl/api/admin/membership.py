@@ -1,5 +1,6 @@
 """Changes of membership, their progress, and the durability ledger (docs/membership.md)."""
 
+from collections import Counter
 from contextlib import suppress
 
 import msgspec
@@ -74,11 +75,12 @@ class MembershipAdmin:
             await self._moves.register.read()
             is_current = True
         progress, now = await self._moves.changes.progress(), self._moves.epochs.current
-        held = [node for group in now.groups for node in group.source.nodes]
-        coming = [node for group in now.groups for node in receivers(group)]
+        held, coming = Counter[str](), Counter[str]()
+        for group, slots in now.slots_of.items():  # slot by slot, a poll would hold up clients for milliseconds
+            held.update(dict.fromkeys(group.source.nodes, len(slots)))
+            coming.update(dict.fromkeys(receivers(group), len(slots)))
         members = [
-            MemberStatus(each, held.count(each.node), coming.count(each.node), progress.get(each.node))
-            for each in now.members
+            MemberStatus(each, held[each.node], coming[each.node], progress.get(each.node)) for each in now.members
         ]
         return MembershipStatus(
             self._node_id,
