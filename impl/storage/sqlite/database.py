@@ -34,8 +34,8 @@ from impl.storage.sqlite.rows import (
 )
 
 _ACCEPTED: Final = "SELECT path, slot, accepted_round, accepted_node FROM registers"
-WAL_PAGES_MAX: Final = 8000
-"""Pages in the log before they are copied back: 32 MiB, so that this rarely delays a request."""
+WAL_PAGES_MAX: Final = 2000
+"""Pages in the log before they are copied back: 8 MiB. Commits wait for that, and so do others on the same disk."""
 BUSY_MS: Final = 5000
 START_BYTES: Final = 256 * 1024
 """What SQLite needs to open a database, and a node to record its start."""
