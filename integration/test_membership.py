@@ -89,6 +89,7 @@ def test_all_nodes_are_replaced_under_load_and_no_request_fails(tmp_path: Path) 
             next(nodes.disk(node).rglob(hashlib.sha256(BODIES["kept/0"]).hexdigest())).unlink()
         in_vain = nodes.amberio("heal", at="n5")
         assert (in_vain.code, "still lack a verified copy" in str(in_vain)) == (1, True)
+        assert nodes.amberio("heal", "--json", at="n5").json.keys() == {"n4", "n5", "n6"}
 
 
 @pytest.fixture

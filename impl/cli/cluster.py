@@ -88,8 +88,9 @@ def heal(
     if not is_whole or any(of.errors or of.failures for of in passes.values()):
         raise typer.Exit(1)
     if verify and (found := count_copies(session, wait, mends=True)).short:
-        print_for_people(
-            f"{found.short} of {found.objects} objects still lack a verified copy, such as {found.examples[0].path}; "
-            "see `amberio durability`"
-        )
+        if not session.as_json:
+            print_for_people(
+                f"{found.short} of {found.objects} objects still lack a verified copy, such as "
+                f"{found.examples[0].path}; see `amberio durability`"
+            )
         raise typer.Exit(1)

@@ -176,9 +176,11 @@ class Ledger:
         group = self._locate(entry.path)[1]
         if not any(node in answering and node in entry.missing for node in group.target.nodes):
             return False
+        head = None
         with suppress(AmberioError):  # the next look at its copies tells
             head = (await self._serving.reader.chosen_again(entry.path)).head
-            for ref in (ref for version in (head.versions if head else ()) for ref in replicated(version.parts)):
+        for ref in (ref for version in (head.versions if head else ()) for ref in replicated(version.parts)):
+            with suppress(AmberioError):  # a part that is lost must not keep the others from being mended
                 await self._serving.uploads.spread_again(entry.slot, group, ref)
                 await self._throttle.spend(ref.size_bytes)
         return True
