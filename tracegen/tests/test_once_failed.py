@@ -10,7 +10,7 @@ import pytest
 from tracegen.swarm.trial import try_seed
 
 SEEDS = (287, 365, 535, 752, 903, 1481, 1717, 1732, 2170, 3035, 4973, 5501, 5590, 6608, 7658, 8380, 9460)
-WITH_CHANGES = (1_000_064, 1_000_085, 1_000_120, 1_005_053)
+WITH_CHANGES = (1_000_064, 1_000_085, 1_000_120, 1_002_529, 1_005_053)
 
 
 @pytest.mark.deep

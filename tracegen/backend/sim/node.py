@@ -213,16 +213,20 @@ class SimNode:
 
     # -- start and stop
 
-    async def start(self, is_new: bool = False) -> None:
-        """Start an incarnation, and wait until it serves requests. Raises HarnessError if it does not.
+    def start(self, is_new: bool = False) -> Coroutine[Any, Any, None]:
+        """Begin an incarnation now; awaiting the result waits until it serves. Raises HarnessError if it does not.
 
         With `is_new`, its disk is known to be new. Otherwise a node with an empty disk serves requests only after it
         has recovered from the others.
         """
+        assert self._now is None, f"{self.name} runs already, and a simulated disk has no lock"
         self.is_dark = False
         if self.has_restarted:
             self._settings = msgspec.structs.replace(self._settings, bodies=self.later_bodies)
-        now = self._now = _Incarnation(self.name, self._loop)
+        self._now = _Incarnation(self.name, self._loop)
+        return self._until_serving(self._now, is_new)
+
+    async def _until_serving(self, now: _Incarnation, is_new: bool) -> None:
         try:
             running = await self._unless_ended(now, self._start(is_new))
         except AmberioError as error:
