@@ -2,7 +2,7 @@
 
 A corner needs several settings and faults to coincide, which independent draws bring about too seldom. The seed still
 decides its limits, its timing and what clients do. Seeds from 1,000,000 on draw changes of membership as well,
-and those from 2,000,000 on erasure codes.
+those from 2,000,000 on erasure codes, and those from 3,000,000 on changes in brief runs.
 """
 
 from dataclasses import replace
@@ -29,6 +29,8 @@ def scenario_of(seed: int) -> Scenario:
     """The scenario that the swarm simulates with this seed."""
     if seed in draw_changes.SEEDS:
         return draw_changes.with_changes(seed, draw(seed))
+    if seed in draw_changes.BRIEF_SEEDS:
+        return draw_changes.brief(seed)
     if seed in draw_codes.SEEDS:
         return draw_codes.with_a_code(seed, draw(seed))
     if seed % EVERY == 0:

@@ -7,12 +7,17 @@ that lose no copies.
 
 import random
 from dataclasses import replace
+from itertools import count
 from typing import Final
 
 from tracegen.scenario import LOSES_COPIES, ClusterShape, Scenario
+from tracegen.swarm.draw import draw
 from tracegen.swarm.draw_rare import ANSWER_MS
 
 SEEDS: Final = range(1_000_000, 2_000_000)
+BRIEF_SEEDS: Final = range(3_000_000, 4_000_000)
+BRIEF_S: Final = 3.0
+BRIEF_LONGER_S: Final = 1.0
 LONGER_S: Final = 4.0
 """A move takes two seconds at least, as it outwaits read leases."""
 LARGE: Final = 16
@@ -28,14 +33,34 @@ STEPS: Final = ("add", "swap", "swap", "remove", "dead", "weight", "factor", "pa
 
 def with_changes(seed: int, scenario: Scenario) -> Scenario:
     """The same scenario with spare nodes and operators. It is longer, but has about as many operations."""
-    chance, before, load = random.Random(f"{seed}/swarm/changes"), scenario.cluster, scenario.workload
-    nodes = LARGE if chance.random() < LARGE_SHARE else before.nodes + chance.randint(1, 2)
+    chance = random.Random(f"{seed}/swarm/changes")
+    nodes = LARGE if chance.random() < LARGE_SHARE else scenario.cluster.nodes + chance.randint(1, 2)
+    return _with_operators(chance, scenario, nodes, LONGER_S)
+
+
+def brief(seed: int) -> Scenario:
+    """A short scenario on three nodes at most and a spare one, without an archive.
+
+    It costs about half as much, and a larger share of its operations and faults meet a move.
+    """
+    drawn = (draw(seed + turn * len(BRIEF_SEEDS)) for turn in count())
+    scenario = next(each for each in drawn if _is_small(each))
+    scenario = replace(scenario, name=f"swarm-{seed}", says=f"What seed {seed} draws.", seed=seed)
+    return _with_operators(random.Random(f"{seed}/swarm/changes"), scenario, scenario.cluster.nodes + 1, BRIEF_LONGER_S)
+
+
+def _is_small(scenario: Scenario) -> bool:
+    return scenario.cluster.nodes <= 3 and scenario.duration_s <= BRIEF_S and not scenario.archive.is_there
+
+
+def _with_operators(chance: random.Random, scenario: Scenario, nodes: int, longer_s: float) -> Scenario:
+    before, load = scenario.cluster, scenario.workload
     shape = replace(before, nodes=nodes, spares=nodes - before.nodes, slots=before.slots or chance.choice(SLOTS))
     if nodes == LARGE and shape.parts_grace_s:
         shape = replace(shape, parts_grace_s=max(shape.parts_grace_s, LARGE_GRACE_S))
-    duration_s = round(scenario.duration_s + LONGER_S, 2)
+    duration_s = round(scenario.duration_s + longer_s, 2)
     is_safe = {*LOSES_COPIES, "disk_restored"}.isdisjoint(fault.nemesis for fault in scenario.faults)
-    slower, later_s = duration_s / scenario.duration_s, round(chance.uniform(0, LONGER_S / 2), 2)
+    slower, later_s = duration_s / scenario.duration_s, round(chance.uniform(0, longer_s / 2), 2)
     return replace(
         scenario,
         duration_s=duration_s,
