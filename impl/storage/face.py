@@ -228,6 +228,10 @@ class Upkeep(Counters, Health, Protocol):
         """
         ...
 
+    async def await_steps(self) -> None:
+        """Wait until all steps that were begun so far are durable, or have failed."""
+        ...
+
     async def check_page(self, after: str, limit: int) -> Checked:
         """Verify the rows of the next `limit` registers after a path, and repair what has rotted."""
         ...
@@ -352,10 +356,6 @@ class Store(ReplicaState, ArchiveQueue, ImportedParts, Upkeep, LifeRecord, Proto
 
     async def raise_floors(self, floors: Mapping[int, Register]) -> None:
         """Raise the floors of slots that move here, durably; steps that were decided without them are done by then."""
-        ...
-
-    async def await_steps(self) -> None:
-        """Wait until all steps that were begun so far are durable, or have failed."""
         ...
 
     def prune_events(self, number: int, disk: int = 1) -> None:

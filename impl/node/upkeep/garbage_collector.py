@@ -11,6 +11,8 @@ What makes it safe:
   written): any such use takes it off the list of unused parts. Only parts on the list are deleted, and both happen
   under one lock (impl/storage/uses.py). A part enters the list when it is seen unused, and is deleted only after a
   later pass. So the registers were read again after it entered, and it was not used since.
+- *The disk is ahead of the node*: a pass reads a commit before its thread has reported it. Until then the node goes by
+  the head before it, and takes that one's parts for granted. So nothing is deleted until such commits are reported.
 - *Uploads in progress*: parts are stored before anything refers to them. For the registered parts of multipart uploads
   (/p/...), all nodes are asked, by quorum, in the same pass that deletes, and their answer is used for at most half of
   the grace period. All other parts are covered by the grace period. For objects, it limits extra work and is not needed
@@ -203,6 +205,7 @@ class GarbageCollector(Collector):
             await self._clock.sleep(PAGE_REST_S)
 
     async def _discard(self, unused: Sequence[Part]) -> None:
+        await self._store.await_steps()
         began_s = self._clock.monotonic_s()
         uploading = await of_uploads(self._lister, {digest for _, digest in unused})
         count = 0
