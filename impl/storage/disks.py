@@ -373,9 +373,8 @@ class Disks(Collector):
         """Check the next rows of all disks in service; some may be checked, and counted, twice."""
         pages = await asyncio.gather(*(store.check_page(after, limit) for store in self._serving()))
         return Checked(
+            [row for page in pages for row in page.intact],
             [row for page in pages for row in page.rotten],
-            sum(page.rows for page in pages),
-            sum(page.size_bytes for page in pages),
             min((page.next_after for page in pages if page.next_after is not None), default=None),
         )
 

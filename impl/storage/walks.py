@@ -9,12 +9,19 @@ from impl.storage.engine import Loaded, RottenRow, RottenRows, View
 
 
 class Checked(msgspec.Struct, frozen=True):
-    """The result of checking some rows: the rotten ones, how many rows and bytes were read, and where to continue."""
+    """The result of checking some rows: those that are intact, those that have rotted, and where to continue."""
 
+    intact: list[Loaded]
     rotten: list[RottenRow]
-    rows: int
-    size_bytes: int
     next_after: str | None
+
+    @property
+    def rows(self) -> int:
+        return len(self.intact) + len(self.rotten)
+
+    @property
+    def size_bytes(self) -> int:
+        return sum(row.size_bytes for row in self.intact)
 
 
 class WithParts(msgspec.Struct, frozen=True):
@@ -49,8 +56,7 @@ def registers_with_parts(view: View, after: str, limit: int) -> WithParts:
 
 def check_page(view: View, after: str, limit: int) -> Checked:
     """Verify the checksums of the next `limit` rows after a path."""
-    loaded, rotten, next_after = _split(view.page(after, limit, with_bodies=True), limit)
-    return Checked(rotten, len(loaded) + len(rotten), sum(row.size_bytes for row in loaded), next_after)
+    return Checked(*_split(view.page(after, limit, with_bodies=True), limit))
 
 
 def _names_parts(head: Head | None) -> bool:

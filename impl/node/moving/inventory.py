@@ -20,7 +20,7 @@ from impl.protocol.messages import Read, Reply, State
 from impl.protocol.tiering import may_evict
 from impl.storage import engines
 
-PAGE: Final = 128
+PAGE: Final = 64
 """Rows that are read at a time. A client's read of a row that is not cached waits behind them."""
 HEADS_BYTES_MAX: Final = 2 * 1024 * 1024
 """An answer takes no more heads once it has this much."""
@@ -107,11 +107,7 @@ class Inventory:
 
     async def _page(self, after: str) -> Copies:
         checked = await self._store.check_page(after, PAGE)
-        rows = await self._store.scan("", after, PAGE, with_older=True)
-        rotten = {row.path for row in checked.rotten}
-        ends = [end for end in (checked.next_after, rows.end if rows.has_more else None) if end is not None]
-        copies = {path: self._copy(path, found) for path, found in rows.registers if path not in rotten}
-        return Copies(copies, min(ends, default=None))
+        return Copies({row.path: self._copy(row.path, row.register) for row in checked.intact}, checked.next_after)
 
     async def _at(self, paths: Sequence[str]) -> Copies:
         copies = {}
