@@ -194,12 +194,10 @@ def _read_peer_addresses(node: Section, advertise: Address) -> dict[str, Address
 
 
 def _read_address(section: Section, key: str, text: str) -> Address:
-    host, colon, port = text.rpartition(":")
-    if text and not (host and colon and port.isascii() and port.isdigit() and 0 < int(port) < 65536):
+    address = Address.parse(text)
+    if text and address is None:
         section.fault(key, text, "use host:port, such as 127.0.0.1:8080")
-    elif text:
-        return Address(host.strip("[]"), int(port))
-    return Address("", 0)
+    return address or Address("", 0)
 
 
 def _check_nodes(cluster: Section, nodes: tuple[NodeSettings, ...]) -> None:

@@ -30,6 +30,13 @@ class Address(msgspec.Struct, frozen=True):
     def __str__(self) -> str:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
+    @classmethod
+    def parse(cls, text: str) -> "Address | None":
+        """Read host:port, where an IPv6 host may be in brackets; None if the text has another form."""
+        host, _, port = text.rpartition(":")
+        is_port = port.isascii() and port.isdigit() and 0 < int(port) < 65536
+        return cls(host.strip("[]"), int(port)) if host and is_port else None
+
 
 class DiskSettings(msgspec.Struct, frozen=True):
     """A directory to keep data in, and its share of the node's slots (`weight`, relative, above 0).

@@ -97,10 +97,9 @@ def seeds_of(url: str) -> list[Address]:
     """Parse cluster://host:port, or several nodes separated by commas. Raises ConfigError."""
     seeds = []
     for text in url.removeprefix(SCHEME).rstrip("/").split(","):
-        host, _, port = text.rpartition(":")
-        if not (url.startswith(SCHEME) and host and port.isascii() and port.isdigit() and 0 < int(port) < 65536):
+        if not url.startswith(SCHEME) or (seed := Address.parse(text)) is None:
             raise ConfigError(f"{url} names no node; use {SCHEME}host:port, such as {SCHEME}127.0.0.1:8080")
-        seeds.append(Address(host.strip("[]"), int(port)))
+        seeds.append(seed)
     return seeds
 
 
