@@ -320,6 +320,13 @@ class BadSeal(BadBytes):
     """Something encrypted fails its authentication: it was altered, or belongs elsewhere."""
 
 
+class MembershipConflict(AmberioError):
+    """The cluster cannot make this change as it is now; nothing was changed."""
+
+    code, status = "MembershipConflict", 409
+    remedy = "Do what the message says ([membership](membership.md))."
+
+
 class VolumeConflict(AmberioError):
     """The volume is in use or has snapshots, or the name is taken; nothing was changed."""
 

@@ -18,6 +18,7 @@ import pytest
 
 from integration.administered import Administered
 from integration.browser import PLAIN_HOST, Console, chromium
+from integration.changing import Changing
 from integration.clients import AWKWARD
 from integration.cluster import running
 from integration.packages import ROOT, need
@@ -344,3 +345,27 @@ def test_the_map_follows_the_cluster_without_a_reload(console: Console, nodes: A
     console.inspect("degraded")
     nodes.start("n3")
     console.sees("3 of 3 nodes up")
+
+
+def test_a_page_that_is_open_follows_the_replacement_of_a_node(tab: Any, tmp_path: Path) -> None:
+    with running(Changing(tmp_path, 3, replication={"total_slots": 32})) as nodes:
+        for number in range(100):
+            nodes.put("n1", f"kept/{number}", b"meow")
+        console = Console(tab, f"http://{PLAIN_HOST}:{nodes.ports['n1']}")
+        console.sign_in("")
+        console.sees("3 of 3 nodes up")
+        nodes.json("members", "limit", "8K")
+        nodes.json("members", "replace", "n3", "n4", "--address", nodes.address("n4"))
+        console.sees("waiting until the receivers are ready: n4")
+        nodes.start("n4")
+        for text in ("leaving", "32 slots moving", "32 paths"):
+            console.sees(text)
+        nodes.json("members", "pause")
+        console.sees("moves are paused")
+        console.inspect("moving")
+        nodes.json("members", "limit", "64M")
+        nodes.json("members", "resume")
+        nodes.settle()
+        console.sees("3 of 3 nodes up")
+        tab.goto("about:blank")
+        assert console.errors == []

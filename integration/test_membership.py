@@ -37,6 +37,7 @@ def test_all_nodes_are_replaced_under_load_and_no_request_fails(tmp_path: Path) 
         etag = nodes.request(f"PUT /photos/cat?partNumber=1&uploadId={upload}", b"c" * 70_000).headers["etag"]
 
         assert "2 nodes cannot hold 3 replicas" in str(nodes.amberio("members", "remove", "n3"))
+        assert "writes need every replica" in str(nodes.amberio("members", "factor", 2, "--dry-run"))
         assert "is no weight" in str(nodes.amberio("members", "set", "n3", "--weight", "nan"))
         replace = ("members", "replace", "n3", "n4", "--address", nodes.address("n4"))
         plan = nodes.json(*replace, "--dry-run")

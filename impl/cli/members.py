@@ -46,8 +46,7 @@ def status(session: Session) -> None:
     notes = [
         f"{each.member.node}: {text}"
         for each in present
-        for text in ((each.progress.trouble, each.progress.waits_for) if each.progress else ("does not answer",))
-        if text
+        for text in (each.progress.notes if each.progress else ["does not answer"])
     ]
     stuck = [each.member.node for each in present if found.is_settled and each.member.state != "active"]
     unsettled = f"{found.slots_moving} slots are moving" if found.slots_moving else "the next move has not begun"

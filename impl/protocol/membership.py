@@ -6,6 +6,7 @@ move ends at the target once its *receivers* have copied the slot. It may be aba
 missed nothing.
 """
 
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from functools import cache, cached_property
 from typing import Final, Literal
@@ -13,7 +14,7 @@ from typing import Final, Literal
 import msgspec
 from msgspec.structs import replace
 
-from impl.errors import Conflict, InvalidArgument
+from impl.errors import InvalidArgument, MembershipConflict
 from impl.model import VIRGIN, Ballot, Head, Register, ReplicaSet, joint
 from impl.protocol import events
 from impl.protocol.acceptor import Step, known, traced
@@ -128,6 +129,11 @@ class Membership(msgspec.Struct, frozen=True, dict=True):
         """How many slots have two replica sets."""
         return sum(bool(group.sides) for group in self.groups)
 
+    @cached_property
+    def receiving(self) -> Counter[str]:
+        """How many slots each node copies in this move."""
+        return Counter(node for group in self.groups for node in receivers(group))
+
 
 class Agreed(msgspec.Struct, frozen=True, gc=False):
     """A head that a quorum of a slot's source has accepted at `ballot`, by the `states` that it reported to `read`."""
@@ -157,7 +163,7 @@ def receivers(group: ReplicaSet) -> tuple[str, ...]:
 def wanting(now: Membership, members: Sequence[Member], factor: int, write_quorum: int) -> Membership:
     """The membership with these entries added or replaced, and this replication; a move is abandoned (spec: Abandon).
 
-    It is `now` if nothing differs. Raises InvalidArgument or Conflict if the cluster could not get there.
+    It is `now` if nothing differs. Raises InvalidArgument or MembershipConflict if the cluster could not get there.
     """
     merged = tuple({member.node: member for member in (*now.members, *members)}.values())
     wanted = replace(now, members=merged, factor=factor, write_quorum=write_quorum)
@@ -284,14 +290,16 @@ def _check(wanted: Membership) -> None:
             "hold the only copy of a write, and at most the factor"
         )
     if len(wanted.members) > MEMBERS_MAX:
-        raise Conflict(f"the cluster has had {MEMBERS_MAX} nodes; use the name of one that was removed")
+        raise MembershipConflict(f"the cluster has had {MEMBERS_MAX} nodes; use the name of one that was removed")
     dead, active = wanted.nodes("dead"), wanted.nodes("active")
     may_wait = factor == wanted.placement.factor and not wanted.nodes("leaving")  # a death is a fact, not a wish
     if len(active) < factor and not may_wait:
-        raise Conflict(f"{len(active)} nodes cannot hold {factor} replicas; add a node, or use a lower factor")
+        raise MembershipConflict(
+            f"{len(active)} nodes cannot hold {factor} replicas; add a node, or use a lower factor"
+        )
     serving = wanted.serving
     if stranded := sum(not group.is_quorum(serving) for group in wanted.groups):
-        raise Conflict(
+        raise MembershipConflict(
             f"without {', '.join(dead)}, {stranded} slots have no quorum, so they cannot move; start the node again, "
             "on an empty disk if need be"
         )

@@ -52,7 +52,7 @@ class Administration:
         limits = LimitsAdmin(node, identities, self.relay, clock)
         nodes = NodesAdmin(node, running.healer, running.liveness, process, settings, clock)
         traces = TracesAdmin(settings.trace, running.flush, self.relay, clock)
-        whole = ClusterAdmin(node, nodes, self.relay, clock)
+        whole = ClusterAdmin(node, nodes, self.relay, clock, running.moves.changes.progress)
         members = MembershipAdmin(node.node_id, running.moves)
         self._sections = (
             DescriptionAdmin(),

@@ -56,7 +56,7 @@ def _lacking(backend: str, scenario: Scenario) -> list[str]:
         "a later code": scenario.cluster.later_code != "same",
         "a drill": scenario.cluster.drill not in ("none", "catalog"),
         "a look at the nodes' parts": "note parts" in scenario.cluster.changes,
-        "an audit of the ledger": "audit ledger" in scenario.cluster.changes,
+        "an audit of the ledger": any(step in scenario.cluster.changes for step in ("audit ledger", "find copies")),
     }
     return [*faults, *(what for what, is_used in simulated.items() if is_used and backend != "sim")]
 

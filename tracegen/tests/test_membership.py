@@ -19,7 +19,7 @@ from tracegen.writing import to_toml
 
 
 def test_the_swarm_draws_every_kind_of_change_and_clusters_of_sixteen() -> None:
-    drawn = [scenario_of(seed) for seed in draw_changes.SEEDS[:100]]
+    drawn = [scenario_of(seed) for seed in (*draw_changes.SEEDS[:100], *draw_changes.BRIEF_SEEDS[:20])]
     for each in drawn:
         assert replace(scenarios.parse(tomllib.loads(to_toml(each)), each.path), path=each.path) == each
         assert all(fault.ends_s < each.duration_s for fault in each.faults)
@@ -28,7 +28,7 @@ def test_the_swarm_draws_every_kind_of_change_and_clusters_of_sixteen() -> None:
 
 
 @pytest.mark.simulations
-@pytest.mark.parametrize("seed", draw_changes.SEEDS[:8])
+@pytest.mark.parametrize("seed", [*draw_changes.SEEDS[:8], *draw_changes.BRIEF_SEEDS[:8]])
 def test_drawn_changes_lose_nothing(seed: int, tmp_path: Path) -> None:
     assert try_seed(seed, (), tmp_path).found == ()
 

@@ -100,6 +100,7 @@ SHOWN_BY: Final = {
     "move-leaves-parts": "members-with-unnamed-parts",
     "move-leaves-paths-to-healing": "members-swapped",
     "move-lists-old-rows": "members-lists-beside-old-rows",
+    "move-mends-nothing": "members-with-damaged-copies",
     "move-never-abandoned": "members-receiver-dies",
     "move-only-new-replicas-receive": "members-at-random",
     "move-quorum-of-the-source": "members-swapped",

@@ -12,7 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from impl.cluster import epochs
-from impl.errors import Conflict, InvalidArgument, NoQuorum, OutcomeUnknown
+from impl.errors import InvalidArgument, MembershipConflict, NoQuorum, OutcomeUnknown
 from impl.model import CONTROL_START, INLINE_BODY_BYTES_MAX, Head
 from impl.node.life.running import Running
 from impl.node.moving import driver, moves, transfer
@@ -145,6 +145,23 @@ def test_a_move_restores_the_copy_that_a_staying_replica_has_lost(tmp_path: Path
     run(ClusterShape(nodes=4, spares=1, slots=1), tmp_path, story)
 
 
+def test_a_count_that_mends_does_not_settle_for_one_that_does_not(tmp_path: Path) -> None:
+    async def story(cluster: Operated) -> None:
+        async def count_twice() -> None:
+            for mends in (False, True):
+                cluster.running().moves.count_copies(mends=mends)
+
+        await cluster.put("large", INLINE_BODY_BYTES_MAX + 1)
+        await asyncio.sleep(0.5)
+        assert cluster.disk("n2").rot()
+        ledger = cluster.running().moves.ledger
+        await cluster.sim_node("n1").run(count_twice())
+        await cluster.until(lambda _: ledger.latest.ended_ms)
+        assert (ledger.latest.objects, ledger.latest.short) == (1, 0)
+
+    run(ClusterShape(slots=1), tmp_path, story)
+
+
 def test_a_node_that_never_starts_does_not_hold_up_the_repair_of_a_dead_one(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -170,10 +187,10 @@ def test_a_change_that_cannot_be_meant_is_refused(tmp_path: Path) -> None:
                 await cluster.ask_for(NodeChange("n9", "active", address))
         with pytest.raises(InvalidArgument, match="printable"):
             await cluster.ask_for(NodeChange("n1", rack="\x1b[2J"))
-        with pytest.raises(Conflict, match="n2 is a member already"):
+        with pytest.raises(MembershipConflict, match="n2 is a member already"):
             await cluster.ask_for(NodeChange("n1", "leaving"), NodeChange("n2", "active", replaces="n1"))
         await cluster.ask_for(NodeChange("n8", "active", "[::1]:80"))
-        with pytest.raises(Conflict, match="n8 has the address"):
+        with pytest.raises(MembershipConflict, match="n8 has the address"):
             await cluster.ask_for(NodeChange("n9", "active", "[::1]:80"))
         await cluster.ask_for(NodeChange("n8", "dead"), NodeChange("n9", "active", "[::1]:80"))
 
@@ -231,7 +248,7 @@ def test_the_only_receiver_comes_back_without_its_disk_if_the_source_has_all(
 def test_if_writes_need_all_replicas_a_node_is_replaced_only_under_its_name(tmp_path: Path) -> None:
     async def story(cluster: Operated) -> None:
         await cluster.put("kept", 1)
-        with pytest.raises(Conflict, match="on an empty disk"):
+        with pytest.raises(MembershipConflict, match="on an empty disk"):
             await cluster.ask_for(NodeChange("n3", "dead"))
         await cluster.kill("n3")
         await cluster.lose_disk("n3")

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from math import inf
 from typing import Final
 
@@ -11,11 +11,12 @@ import msgspec
 from impl.api.admin.endpoints import NO_STORE, endpoint
 from impl.api.admin.nodes import NodesAdmin
 from impl.api.admin.relay import OfNode, Relay
-from impl.api.admin.reports import ClusterStatus, NodeReport, NodeStatus, count_slots, status_of
+from impl.api.admin.reports import ClusterStatus, Moving, NodeReport, NodeStatus, count_slots, status_of
 from impl.api.http.exchange import UNKNOWN_LENGTH, Answer
 from impl.api.node_face import Node
 from impl.doors import Clock
 from impl.model import ReplicaSet
+from impl.node.moving.calls import Progress
 
 EVERY_S: Final = 2.0
 EVENTS_MAX: Final = 15
@@ -23,9 +24,17 @@ EVENTS_MAX: Final = 15
 
 
 class ClusterAdmin:
-    """Asks all nodes for their reports."""
+    """Asks all nodes for their reports, and with `ask_progress` how far a change of membership has come."""
 
-    def __init__(self, node: Node, nodes: NodesAdmin, relay: Relay, clock: Clock) -> None:
+    def __init__(
+        self,
+        node: Node,
+        nodes: NodesAdmin,
+        relay: Relay,
+        clock: Clock,
+        ask_progress: Callable[[], Awaitable[Mapping[str, Progress]]],
+    ) -> None:
+        self._ask_progress = ask_progress
         self._node = node
         self._nodes = nodes
         self._relay = relay
@@ -37,6 +46,7 @@ class ClusterAdmin:
     async def status(self) -> ClusterStatus:
         """The health of the cluster, its slots, and the report of each node."""
         reports, failures = await self._relay.call_all(self._nodes.report, OfNode)
+        moving = await self._moving()
         membership = self._node.membership()
         groups = Counter(membership.groups)
         slots = count_slots(groups, reports)
@@ -54,7 +64,7 @@ class ClusterAdmin:
             write_quorum=membership.placement.write_quorum,
             can_spare_a_node=all(group.both_quorums() < len(group.nodes) for group in groups),
             slots=slots,
-            nodes=self._of_nodes(groups, reports),
+            nodes=self._of_nodes(groups, reports, moving),
         )
 
     @endpoint("GET", "/cluster/events", "WatchCluster", needs=("admin:GetCluster",))
@@ -77,11 +87,25 @@ class ClusterAdmin:
                 self._event_s = self._clock.monotonic_s()
             return self._event
 
-    def _of_nodes(self, groups: Mapping[ReplicaSet, int], reports: Mapping[str, NodeReport]) -> list[NodeStatus]:
+    async def _moving(self) -> dict[str, Moving]:
+        if self._node.membership().is_settled:
+            return {}
+        progress, now = await self._ask_progress(), self._node.membership()
+        found = {}
+        for member in now.members:
+            own, slots = progress.get(member.node, Progress()), now.receiving[member.node]
+            copied = (own.paths, own.size_bytes) if slots else (0, 0)
+            found[member.node] = Moving(member.state, slots, *copied, own.notes)
+        return found
+
+    def _of_nodes(
+        self, groups: Mapping[ReplicaSet, int], reports: Mapping[str, NodeReport], moving: Mapping[str, Moving]
+    ) -> list[NodeStatus]:
         racks = {member.node: member.rack for member in self._node.membership().members}
         found = []
         for member in self._node.members():
             node, report = member.node_id, reports.get(member.node_id)
             slots = sum(count for group, count in groups.items() if node in group.nodes)
-            found.append(NodeStatus(node, racks[node], member.address, slots, status_of(report), report))
+            status = status_of(report)
+            found.append(NodeStatus(node, racks[node], member.address, slots, status, report, moving.get(node)))
         return found

@@ -12,7 +12,7 @@ from impl.node.moving.calls import Progress
 from impl.node.moving.changes import MembershipChange, PaceChange, Plan
 from impl.node.moving.ledger import Durability, Entry, Survives
 from impl.node.moving.moves import Moves
-from impl.protocol.membership import Member, Pace, receivers
+from impl.protocol.membership import Member, Pace
 
 
 class MemberStatus(msgspec.Struct, frozen=True):
@@ -75,12 +75,12 @@ class MembershipAdmin:
             await self._moves.register.read()
             is_current = True
         progress, now = await self._moves.changes.progress(), self._moves.epochs.current
-        held, coming = Counter[str](), Counter[str]()
+        held = Counter[str]()
         for group, slots in now.slots_of.items():  # slot by slot, a poll would hold up clients for milliseconds
             held.update(dict.fromkeys(group.source.nodes, len(slots)))
-            coming.update(dict.fromkeys(receivers(group), len(slots)))
         members = [
-            MemberStatus(each, held[each.node], coming[each.node], progress.get(each.node)) for each in now.members
+            MemberStatus(each, held[each.node], now.receiving[each.node], progress.get(each.node))
+            for each in now.members
         ]
         return MembershipStatus(
             self._node_id,

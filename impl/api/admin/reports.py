@@ -8,6 +8,7 @@ from prometheus_client import Metric
 
 from impl import metrics
 from impl.model import DiskStatus, ReplicaSet
+from impl.protocol.membership import MemberState
 
 Health = Literal["healthy", "degraded", "unavailable"]
 _OF_CLIENTS: Final = ("s3_", "grpc_", "iceberg_", "sharing_", "get", "head", "put", "delete", "list")
@@ -69,8 +70,21 @@ class NodeReport(msgspec.Struct, frozen=True, kw_only=True):
     problems: list[str]
 
 
+class Moving(msgspec.Struct, frozen=True):
+    """A node's part in a change of membership: the slots that it receives, what it has copied, what holds it up."""
+
+    state: MemberState
+    receiving: int
+    paths: int
+    size_bytes: int
+    notes: list[str]
+
+
 class NodeStatus(msgspec.Struct, frozen=True):
-    """A node of the cluster. `status` is healthy, degraded, draining or unreachable; then it has no `report`."""
+    """A node of the cluster. `status` is healthy, degraded, draining or unreachable; then it has no `report`.
+
+    `moving` is null while all slots are where they belong.
+    """
 
     node: str
     rack: str
@@ -78,6 +92,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
     slots: int
     status: str
     report: NodeReport | None
+    moving: Moving | None = None
 
 
 class Slots(msgspec.Struct, frozen=True):

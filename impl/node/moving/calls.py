@@ -98,6 +98,11 @@ class Progress(msgspec.Struct):
     trouble: str = ""
     waits_for: str = ""
 
+    @property
+    def notes(self) -> list[str]:
+        """What holds the node up, for an operator."""
+        return [text for text in (self.trouble, self.waits_for) if text]
+
 
 class Copy(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A row whose checksums are right. `parts` are those that it needs, which an archived body does not."""

@@ -10,7 +10,7 @@ from msgspec.structs import asdict, replace
 
 from impl.config.file import NODE_ID, NODES_MAX
 from impl.config.settings import Settings
-from impl.errors import Conflict, InvalidArgument, Overloaded
+from impl.errors import InvalidArgument, MembershipConflict, Overloaded
 from impl.node.moving.addresses import check_address, check_distinct
 from impl.node.moving.calls import Calls, GetProgress, GetUsage, Progress
 from impl.node.moving.register import MembershipRegister
@@ -104,7 +104,9 @@ class Changes:
             if (wanted := change(now)) == now:
                 return now
             if not now.epoch and (silent := sorted(set(self.nodes_up()).difference(await self.progress()))):
-                raise Conflict(f"{', '.join(silent)} may run a version without membership changes; upgrade it first")
+                raise MembershipConflict(
+                    f"{', '.join(silent)} may run a version without membership changes; upgrade it first"
+                )
             if await self._register.advance(wanted):
                 return replace(wanted, epoch=wanted.epoch + 1)
         raise Overloaded("the membership is being changed all the time; try again")
@@ -122,7 +124,7 @@ def _changed(now: Membership, asked: MembershipChange, settings: Settings) -> Me
     write_quorum = asked.write_quorum or (now.write_quorum if factor == now.factor else factor // 2 + 1)
     wanted = wanting(now, [_member(now, change) for change in asked.nodes], factor, write_quorum)
     if len(wanted.nodes("active")) > NODES_MAX:
-        raise Conflict(f"at most {NODES_MAX} nodes make a cluster; replace one instead")
+        raise MembershipConflict(f"at most {NODES_MAX} nodes make a cluster; replace one instead")
     for change in asked.nodes:
         if change.address:
             check_distinct(settings, wanted, change.node)
@@ -153,7 +155,9 @@ def _member(now: Membership, change: NodeChange) -> Member:
         del fields["replaces"]
         fields["placed_as"] = old.placed_as or old.node
         if change.node in now.nodes("active") and found.placed_as != fields["placed_as"]:
-            raise Conflict(f"{change.node} is a member already; remove {old.node}, or replace it by a new node")
+            raise MembershipConflict(
+                f"{change.node} is a member already; remove {old.node}, or replace it by a new node"
+            )
     return found if is_further else replace(found, **fields)
 
 

@@ -78,7 +78,7 @@ class Driver:
         absent = [node for node, since_s in self._down_since_s.items() if now_s - since_s >= ABSENT_S]
         if self._planned_for != (now.epoch, absent):  # once, as placing all slots takes a while
             self._next, self._planned_for = advanced(now), (now.epoch, absent)
-            if not _receivers(self._next).isdisjoint(absent):
+            if not self._next.receiving.keys().isdisjoint(absent):
                 self._next = repairing(now, absent) or self._next
         ready = await self._await_receivers(self._next, lambda progress: progress.swept == now.epoch, "are ready")
         # these never return to an epoch in which tombstones are collected, and that takes all replicas
@@ -97,7 +97,7 @@ class Driver:
         """The nodes for which this holds; raises NotReady unless all receivers are among them."""
         answers = await self._calls.ask_all(moving.serving, GetProgress(), Progress)
         ready = {node for node, progress in answers.items() if holds(progress)}
-        if late := sorted(_receivers(moving) - ready):
+        if late := sorted(moving.receiving.keys() - ready):
             raise NotReady(f"waiting until the receivers {what}: {', '.join(late)}")
         return ready
 
@@ -112,10 +112,6 @@ class Driver:
                 raise NotReady("the membership has changed")
             if short := [entry for entry in entries if not _is_safe(now, entry)]:
                 raise NotReady(f"{short[0].path!r} has no verified copy on {', '.join(short[0].missing)}")
-
-
-def _receivers(moving: Membership) -> set[str]:
-    return {node for group in moving.slots_of for node in receivers(group)}
 
 
 def _is_safe(now: Membership, entry: Entry) -> bool:

@@ -75,6 +75,7 @@ class Durability(msgspec.Struct):
     began_ms: int = 0
     ended_ms: int = 0
     factor: int = 0
+    mends: bool = False
     objects: int = 0
     coded: int = 0
     short: int = 0
@@ -101,12 +102,12 @@ class Ledger:
         of_head = Survives(len(entry.verified) - 1, len(racks) - 1)
         return of_head if entry.shards is None else _weakest((of_head, entry.shards.survives))
 
-    async def count(self, *, mends: bool) -> None:
+    async def count(self) -> None:
         """Fill `latest` with a pass over all objects."""
         found = self.latest
         try:
             slots = range(len(self._epochs.current.groups))
-            async for entries, _ in self.pages(slots, with_shards=True, mends=mends):
+            async for entries, _ in self.pages(slots, with_shards=True, mends=found.mends):
                 for entry in entries:
                     self._add(found, entry)
         except AmberioError as error:

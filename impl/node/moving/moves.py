@@ -80,11 +80,16 @@ class Moves(Collector):
                 task.start()
 
     def count_copies(self, *, mends: bool) -> Durability:
-        """Begin a pass of the ledger, unless one is running; returns it."""
-        if self._counting is None or self._counting.done():
-            self.ledger.latest = Durability(self._common.clock.now_ms(), factor=self.epochs.current.placement.factor)
-            self._counting = asyncio.get_running_loop().create_task(self.ledger.count(mends=mends))
-        return self.ledger.latest
+        """Begin a pass of the ledger, unless one that does as much is running; returns it."""
+        ledger = self.ledger
+        if self._counting is not None and not self._counting.done():
+            if ledger.latest.mends or not mends:
+                return ledger.latest
+            self._counting.cancel()
+        factor = self.epochs.current.placement.factor
+        ledger.latest = Durability(self._common.clock.now_ms(), factor=factor, mends=mends)
+        self._counting = asyncio.get_running_loop().create_task(ledger.count())
+        return ledger.latest
 
     async def close(self) -> None:
         """Stop all of it; that is as harmless as a kill."""

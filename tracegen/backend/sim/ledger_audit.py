@@ -7,12 +7,13 @@ that is old or damaged, leave out an object, or promise that more may be lost th
 Shards are not looked at, and no part may be evicted.
 """
 
+import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from impl.errors import AmberioError
 from impl.model import NO_BALLOT, UPLOAD_PARTS_START, Ballot, ReplicaSet, slot_of
-from impl.node.moving.ledger import Entry, Ledger, Survives
+from impl.node.moving.ledger import IN_FLIGHT_S, Entry, Ledger, Survives
 from tracegen.backend.sim.audit import digests_in
 from tracegen.backend.sim.node import SimNode
 from tracegen.backend.sim.vfs import is_intact
@@ -49,6 +50,19 @@ async def audit_ledger(at: SimNode, nodes: Sequence[SimNode], shape: ClusterShap
         promised, racks = moves.ledger.survives(entry), set(map(shape.rack_of, entry.verified))
         if entry.verified and promised != (true := Survives(len(entry.verified) - 1, len(racks) - 1)):
             problems.append(f"the ledger has {promised} for {path}, and its copies give {true}")
+    return problems
+
+
+async def missing_copies(nodes: Sequence[SimNode], groups: Sequence[ReplicaSet]) -> list[str]:
+    """One line for each replica that has no whole and current copy of an object which is not being written."""
+    before = _on_disks(nodes)
+    await asyncio.sleep(IN_FLIGHT_S)
+    problems: list[str] = []
+    for path, copies in _on_disks(nodes).items():
+        newest, group = max(copies.values()), groups[slot_of(path, len(groups))]
+        if newest.is_object and copies == before.get(path):
+            lacking = (node for node in group.nodes if copies.get(node) != newest._replace(is_whole=True))
+            problems += (f"{node} has no good copy of {path}" for node in lacking)
     return problems
 
 

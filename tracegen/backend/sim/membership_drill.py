@@ -1,12 +1,13 @@
 """The operators of a simulated cluster (`systems/amberio/drills/operators.py`), who can look into its nodes.
 
 Time is exact here, so what a script waits for must happen while the load lasts. In the end, all nodes must also have
-dropped what has moved. A change that is confirmed must be in the epoch that the answer names. There are three more
+dropped what has moved. A change that is confirmed must be in the epoch that the answer names. There are four more
 steps, for runs in which no part is collected, evicted or lost:
 
     note parts              which parts all replicas of their slots have
     find parts              all replicas, whichever they are by now, must have those
     audit ledger            what the durability ledger counts must be on the disks (`ledger_audit.py`)
+    find copies             all replicas must have a good copy of each object
 """
 
 import asyncio
@@ -20,7 +21,7 @@ from impl.errors import AmberioError
 from impl.node.moving.changes import MembershipChange, PaceChange
 from impl.protocol.membership import Membership
 from impl.storage.uses import Part
-from tracegen.backend.sim.ledger_audit import audit_ledger
+from tracegen.backend.sim.ledger_audit import audit_ledger, missing_copies
 from tracegen.backend.sim.node import SimNode
 from tracegen.errors import StruckAgain
 from tracegen.scenario import ClusterShape
@@ -46,6 +47,8 @@ class MembershipDrill(Operators):
             self._problems += (f"the part {digest[:12]} has not moved with slot {slot}" for slot, digest in lacking)
         elif step == "audit ledger":
             self._problems += await self._audit_ledger()
+        elif step == "find copies":
+            self._problems += await missing_copies(self._nodes, self._latest().groups)
         else:
             await super().run(step)
 
@@ -108,8 +111,7 @@ class MembershipDrill(Operators):
             yield f"epoch {latest.epoch} is not settled"
             for node in self._nodes:
                 if inside := node.inside():
-                    progress = inside.running.moves.progress
-                    yield from (f"{node.name}: {text}" for text in (progress.trouble, progress.waits_for) if text)
+                    yield from (f"{node.name}: {text}" for text in inside.running.moves.progress.notes)
 
     def _left_over(self) -> Iterator[str]:
         latest = self._latest()

@@ -71,7 +71,8 @@ function update(status) {
 
 /** The traffic per second of the nodes that ran all the time between two statuses. */
 function ratesBetween(earlier, later) {
-  const pairs = later.nodes.map((node, at) => [earlier.nodes[at].report, node.report]);
+  const before = new Map(earlier.nodes.map(({ node, report }) => [node, report]));
+  const pairs = later.nodes.map(({ node, report }) => [before.get(node), report]);
   const steady = pairs.filter(([was, is]) => was && was.incarnation === is?.incarnation && is.uptime_s > was.uptime_s);
   const rate = (name) =>
     sum(steady, ([was, is]) => (is.traffic[name] - was.traffic[name]) / (is.uptime_s - was.uptime_s));
@@ -126,10 +127,10 @@ function chart([name, valueOf, format]) {
   return h("figure.card", h("figcaption.hint", name), now, lineChart(`${name}: ${peak}`, values), h("p.hint", peak));
 }
 
-function card({ node, address, slots, status, report }) {
+function card({ node, address, slots, status, report, moving }) {
   const top = h("div.spread", h("div", h("h4", node), h("p.hint", address)), badge(status, toneOf(status)));
-  if (!report)
-    return h("div.card.node.stack", top, h("p.hint", `No answer. It holds replicas of ${counted(slots, "slot")}.`));
+  const silent = h("p.hint", `No answer. It holds replicas of ${counted(slots, "slot")}.`);
+  if (!report) return h("div.card.node.stack", top, silent, move(moving));
   const { archive, healing } = report;
   const act = (text, open) =>
     h("button.small", { type: "button", "aria-label": `${text} ${node}`, onclick: () => open(node, report) }, text);
@@ -143,7 +144,19 @@ function card({ node, address, slots, status, report }) {
       : healing.behind && `${number(healing.healed)} of ${number(healing.behind)} healed`,
   });
   const buttons = h("div.buttons", act(report.is_draining ? "Undrain" : "Drain", drain), act("Restart", restart));
-  return h("div.card.node.stack", top, known, report.disks.map(diskRow), buttons);
+  return h("div.card.node.stack", top, known, move(moving), report.disks.map(diskRow), buttons);
+}
+
+/** A node's part in a change of membership, if it has one. */
+function move(moving) {
+  if (!moving) return [];
+  const { state, receiving, paths, size_bytes, notes } = moving;
+  const known = facts({
+    Membership: state !== "active" && state,
+    Receiving: receiving && counted(receiving, "slot"),
+    Copied: receiving && `${counted(paths, "path")}, ${size(size_bytes)}`,
+  });
+  return [state !== "active" || receiving ? [known] : [], notes.map((note) => h("p.hint", note))].flat();
 }
 
 function diskRow({ disk, path, status, size_bytes, free_bytes }) {
