@@ -27,9 +27,10 @@ from tracegen.errors import HarnessError
 from tracegen.mutants.auto import probes
 from tracegen.mutants.catalogue import Change
 from tracegen.mutants.start import install
+from tracegen.swarm import draw_changes, draw_codes
 from tracegen.swarm.child import Child
 
-SEEDS: Final = 48
+SEEDS: Final = (*range(1, 49), *draw_changes.BRIEF_SEEDS[:12], *draw_codes.SEEDS[:4])
 CRASH: Final = "crash"
 MIGRATION: Final = "crash in a migration"
 HUNG: Final = "the run does not end"
@@ -59,10 +60,10 @@ class Run(msgspec.Struct, frozen=True):
 
 
 def all_attempts() -> list[Attempt]:
-    """The first seeds of the swarm, every scenario that can be simulated, and two crash tests."""
+    """The first seeds of each range of the swarm, every scenario that can be simulated, and two crash tests."""
     shipped = [each for each in map(scenarios.find, scenarios.names()) if can_do("sim", each)]
     return [
-        *(Attempt(seed) for seed in range(1, SEEDS + 1)),
+        *(Attempt(seed) for seed in SEEDS),
         *(Attempt(each.seed, each.name) for each in shipped if each.group != "mutants"),
         Attempt(1, CRASH),
         Attempt(1, MIGRATION),
