@@ -93,6 +93,24 @@ def test_all_nodes_are_replaced_under_load_and_no_request_fails(tmp_path: Path) 
         assert nodes.amberio("heal", "--json", at="n5").json.keys() == {"n4", "n5", "n6"}
 
 
+def test_a_cluster_that_has_replaced_a_node_is_verified_with_the_traces_of_that_node(tmp_path: Path) -> None:
+    with running(Changing(tmp_path, 3, trace=True, replication={"total_slots": 8})) as nodes:
+        fill(nodes)
+        nodes.json("members", "replace", "n3", "n4", "--address", nodes.address("n4"))
+        nodes.start("n4")
+        nodes.settle()
+        nodes.kill("n3")
+        assert nodes.put("n4", "kept/0", b"again").status == 201
+        without = nodes.amberio("verify")
+        assert (without.code, "there is no trace of n3" in without.out) == (2, True), without
+
+        (trace,) = tmp_path.rglob("n3.*.ndjson")
+        with trace.open("ab") as torn:
+            torn.write(b'{"node":')
+        verdict = nodes.json("verify", "--removed", trace.parent)
+        assert (verdict["status"], sorted(verdict["timeline"])) == ("accepted", ["n1", "n2", "n3", "n4"])
+
+
 @pytest.fixture
 def earlier_version(tmp_path: Path) -> dict[str, str]:
     """The environment in which a node runs the code of BEFORE_MEMBERSHIP."""

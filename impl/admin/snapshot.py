@@ -14,12 +14,13 @@ from typing import Annotated, Final, Protocol
 
 import msgspec
 
-from impl.errors import NotReady, TooLarge
+from impl.errors import NeverWritten, NotReady, TooLarge
 
 TraceName = Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9_-]+\.[0-9]+\.ndjson$")]
 Sizes = dict[TraceName, int]
 """The bytes in each trace file. They end with a whole line."""
 
+PIECE_BYTES: Final = 2 * 1024 * 1024
 _LINE_BYTES_MAX: Final = 4 * 1024 * 1024
 
 
@@ -40,6 +41,16 @@ class Line(msgspec.Struct, frozen=True):
 
 
 decode_line: Final = msgspec.json.Decoder(Line).decode
+
+
+def read_piece(file: Path, offset: int) -> bytes:
+    """At most PIECE_BYTES of a trace file. Raises NeverWritten."""
+    try:
+        with file.open("rb") as opened:
+            opened.seek(offset)
+            return opened.read(PIECE_BYTES)
+    except OSError as error:
+        raise NeverWritten(f"the trace {file.name} cannot be read: {error.strerror}") from None
 
 
 async def take_snapshot(source: TraceSource, directory: Path, bytes_max: float) -> None:

@@ -63,10 +63,17 @@ async def verify(
         files = [_TraceFile(file) for file in sorted((run / "traces").iterdir())]
         on_stage("replaying them in TLC")
         began_ms = min(file.line_at(0).time_ms for file in files)
-        verdict = await _check(run, began_ms, since_ms)
+        members = await asyncio.to_thread(_ever_members, run)
+        verdict = await _check(run, "spec/moves/manifest.toml" if members else "spec/register.toml", began_ms, since_ms)
         _add_timeline(verdict, files, max(began_ms, since_ms))
     except (AmberioError, OSError, msgspec.DecodeError) as error:
         return Verdict(status="unchecked", reasons=[str(error)])
+    if verdict.status != "accepted" and (removed := sorted(members - {file.node for file in files})):
+        verdict.status = "unchecked"
+        verdict.reasons.append(
+            f"there is no trace of {', '.join(removed)}, which may explain all this; copy the trace directory of each "
+            "node that was removed, and name it in `amberio verify --removed DIR`"
+        )
     if verdict.status == "refused" and (missing := _missing(files)):
         verdict.status = "unchecked"
         verdict.reasons.append(
@@ -76,17 +83,18 @@ async def verify(
     return verdict
 
 
-def _manifest(run: Path) -> str:
-    """The manifest for these traces, which depends on whether the membership has changed."""
+def _ever_members(run: Path) -> set[str]:
+    """The nodes of all epochs; none if the membership has never changed."""
+    found: set[str] = set()
     for file in (run / "traces").iterdir():
         with file.open("rb") as lines:
-            if any(b'"event":"Enter"' in line for line in lines):
-                return "spec/moves/manifest.toml"
-    return "spec/register.toml"
+            for entered in (msgspec.json.decode(line) for line in lines if b'"event":"Enter"' in line):
+                found.update(entered["founders"], entered["serving"])
+    return found
 
 
-async def _check(run: Path, began_ms: int, since_ms: int) -> Verdict:
-    described = {"id": "cluster", "manifest": await asyncio.to_thread(_manifest, run), "traces_only": True}
+async def _check(run: Path, manifest: str, began_ms: int, since_ms: int) -> Verdict:
+    described = {"id": "cluster", "manifest": manifest, "traces_only": True}
     (run / "run.json").write_bytes(msgspec.json.encode(described | {"epoch_ms_at_zero_us": began_ms}))
     command = (sys.executable, "-m", "checker", "verify", ".", "--json", "--jvms=1", f"--since-ms={since_ms}")
     pipe = asyncio.subprocess.PIPE

@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import tempfile
+from collections.abc import Sequence
 from math import inf
 from pathlib import Path
 from typing import Annotated, Final
@@ -12,7 +13,7 @@ import typer
 from rich.text import Text
 
 from impl.admin import verification
-from impl.admin.snapshot import Sizes
+from impl.admin.snapshot import PIECE_BYTES, Sizes, read_piece
 from impl.cli.declaring import command, group
 from impl.cli.output import progress, state
 from impl.cli.session import Session
@@ -23,17 +24,29 @@ app = group()
 
 
 class _Traces:
-    """The cluster's traces, through the admin API."""
+    """The members' traces, through the admin API, and those of removed nodes, from these directories."""
 
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: Session, directories: Sequence[Path]) -> None:
         self._session = session
+        self._kept = {file.name: file for directory in directories for file in directory.glob("*.ndjson")}
 
     async def sizes(self) -> Sizes:
-        return msgspec.convert(self._session.admin("GET", "/traces"), Sizes)
+        of_members = self._session.admin("GET", "/traces")
+        self._kept = {name: file for name, file in self._kept.items() if name not in of_members}
+        kept = {name: size_bytes for name, file in self._kept.items() if (size_bytes := _whole_lines_bytes(file))}
+        return msgspec.convert(of_members | kept, Sizes)
 
     async def read(self, name: str, offset: int) -> bytes:
+        if name in self._kept:
+            return read_piece(self._kept[name], offset)
         node = name.partition(".")[0]
         return base64.b64decode(self._session.admin("GET", f"/nodes/{node}/traces/{name}", offset=offset))
+
+
+def _whole_lines_bytes(file: Path) -> int:
+    """A node that was killed may have left half a line."""
+    start = max(0, file.stat().st_size - PIECE_BYTES)
+    return start + read_piece(file, start).rfind(b"\n") + 1
 
 
 @command(app, "verify", "verify --minutes 60 --out runs/today")
@@ -41,15 +54,20 @@ def verify(
     session: Session,
     minutes: Annotated[float, typer.Option(min=0, metavar="N", help="Judge the paths used in this time.")] = 10.0,
     out: Annotated[Path | None, typer.Option(metavar="DIR", help="Keep the traces and the HTML report.")] = None,
+    removed: Annotated[
+        list[Path] | None,
+        typer.Option(metavar="DIR", exists=True, file_okay=False, help="The traces of removed nodes (repeatable)."),
+    ] = None,
 ) -> None:
     """Replay the running cluster's traces against the specification.
 
     The whole history of each recent path is replayed. So all nodes must be up, and must have had trace.enabled since
-    the cluster's first start.
+    the cluster's first start. The traces of nodes that were removed are needed, too.
     """
     since_ms = session.admin("GET", "/identity")["time_ms"] - int(minutes * 60_000)
+    traces = _Traces(session, removed or ())
     with tempfile.TemporaryDirectory(prefix="amberio-verify-") as scratch, progress("starting") as shown:
-        verdict = asyncio.run(verification.verify(_Traces(session), out or Path(scratch), since_ms, shown.update, inf))
+        verdict = asyncio.run(verification.verify(traces, out or Path(scratch), since_ms, shown.update, inf))
     session.show(
         verdict,
         *(f"{refusal.text}\n" for refusal in verdict.refused),

@@ -8,7 +8,7 @@ from typing import Annotated, Final
 
 import msgspec
 
-from impl.admin.snapshot import Sizes, TraceName
+from impl.admin.snapshot import Sizes, TraceName, read_piece
 from impl.admin.verification import REPORT, Verdict, verify
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import OfNode, Relay
@@ -16,7 +16,6 @@ from impl.config.settings import TraceSettings
 from impl.doors import Clock
 from impl.errors import InvalidArgument, NeverWritten, PeerError
 
-PIECE_BYTES: Final = 2 * 1024 * 1024
 CHECKED_BYTES_MAX: Final = 512 * 1024 * 1024
 """The most traces that a node checks itself: the checker takes memory and temporary space beside it."""
 
@@ -74,7 +73,7 @@ class TracesAdmin:
     @endpoint("GET", "/nodes/{node}/traces/{name}", "ReadTrace")
     async def piece(self, asked: OfTrace) -> bytes:
         """Up to 2 MiB of a trace file, in base64. Traces name objects, but never have their contents."""
-        return await asyncio.to_thread(_read_piece, self._directory(asked) / asked.name, asked.offset)
+        return await asyncio.to_thread(read_piece, self._directory(asked) / asked.name, asked.offset)
 
     @endpoint("POST", "/nodes/{node}/verification", "StartVerification")
     async def start(self, asked: NewVerification) -> Verification:
@@ -123,12 +122,3 @@ class TracesAdmin:
             self._verification.verdict = Verdict(status="unchecked", reasons=[str(error)])
         finally:
             self._verification.stage = None
-
-
-def _read_piece(file: Path, offset: int) -> bytes:
-    try:
-        with file.open("rb") as opened:
-            opened.seek(offset)
-            return opened.read(PIECE_BYTES)
-    except OSError as error:
-        raise NeverWritten(f"the trace {file.name} cannot be read: {error.strerror}") from None
