@@ -25,8 +25,8 @@ from impl.errors import ArchiveUnavailable
 from integration.moto_server import Moto
 from integration.s3_cluster import KEYS, S3Nodes
 from tracegen.backend.sim.archive import Faults, SimBucket
+from tracegen.backend.sim.doors import SimClock, SimRandom
 from tracegen.backend.sim.loop import SimLoop
-from tracegen.backend.sim.node import SimClock, SimRandom
 
 Result = TypeVar("Result")
 PART_BYTES = 64

@@ -20,8 +20,8 @@ from impl.errors import (
     ArchiveUnavailable,
 )
 from tracegen.backend.sim.archive import Faults, SimBucket
+from tracegen.backend.sim.doors import SimClock, SimRandom
 from tracegen.backend.sim.loop import OWNER, SimLoop
-from tracegen.backend.sim.node import SimClock, SimRandom
 
 Result = TypeVar("Result")
 LIMITS = Limits(

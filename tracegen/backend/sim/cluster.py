@@ -28,10 +28,11 @@ from tracegen.backend.sim.audit import audit, rotten_rows, unstored
 from tracegen.backend.sim.connection import SimConnection
 from tracegen.backend.sim.detector_drill import DetectorDrill
 from tracegen.backend.sim.disks import SimDisks
+from tracegen.backend.sim.doors import EPOCH_MS
 from tracegen.backend.sim.loop import Owner, SimLoop
 from tracegen.backend.sim.membership_drill import MembershipDrill
 from tracegen.backend.sim.network import SimNetwork, Way
-from tracegen.backend.sim.node import EPOCH_MS, SimNode, quiet_logs
+from tracegen.backend.sim.node import SimNode, quiet_logs
 from tracegen.backend.sim.old_copies import old_for_certain
 from tracegen.backend.sim.rest import Rest
 from tracegen.backend.sim.rotting import rot

@@ -8,7 +8,6 @@ import random
 import re
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping, MutableMapping, Sequence
 from contextlib import asynccontextmanager
-from pathlib import Path
 from typing import Any, Final, Literal, TypeVar
 
 import msgspec
@@ -44,6 +43,7 @@ from impl.server.lakehouse import Lakehouse
 from impl.storage.uses import Part
 from tracegen.backend.sim.audit import digests_in
 from tracegen.backend.sim.disks import SimDisks
+from tracegen.backend.sim.doors import Dialler, NoLock, SimClock, SimRandom
 from tracegen.backend.sim.inside import Inside, part_in
 from tracegen.backend.sim.loop import OWNER, Owner, SimLoop
 from tracegen.backend.sim.network import SimNetwork
@@ -53,8 +53,6 @@ from tracegen.backend.sim.transfer import AT_ONCE, Transfer
 from tracegen.backend.sim.vfs import SimDisk
 from tracegen.errors import HarnessError, StruckAgain
 
-EPOCH_MS: Final = 1_800_000_000_000
-"""The wall-clock time at which a run begins. Its value is arbitrary: nothing may depend on it."""
 DRAIN_S: Final = 4.0
 """How long a node may take to finish its requests when asked to stop, as with the process backend."""
 HALF_DONE_WRITES_MAX: Final = 8
@@ -75,60 +73,6 @@ def settle(asked: "asyncio.Future[Answered]", answered: Answered) -> None:
     """Give a client the outcome of its request, unless it has one already."""
     if not asked.done():
         asked.set_result(answered)
-
-
-class SimClock:
-    """Virtual time, with a wall clock that may be off by `skew_ms`.
-
-    `last_skew_ms` is the skew when the node last read the clock; None if it never did.
-    """
-
-    def __init__(self, loop: SimLoop) -> None:
-        self.skew_ms = 0
-        self.last_skew_ms: int | None = None
-        self._loop = loop
-
-    def now_ms(self) -> int:
-        self.last_skew_ms = self.skew_ms
-        return EPOCH_MS + int(self._loop.time() * 1000) + self.skew_ms
-
-    def monotonic_s(self) -> float:
-        return self._loop.time()
-
-    async def sleep(self, seconds: float) -> None:
-        await self._loop.sleep(seconds)
-
-
-class SimRandom:
-    def __init__(self, draw: random.Random) -> None:
-        self._draw = draw
-
-    def uniform(self) -> float:
-        return self._draw.random()
-
-    def token(self) -> str:
-        return f"{self._draw.getrandbits(128):032x}"
-
-
-class _Dialler:
-    """A node's network interface (`impl/doors.py`). Nodes use names as addresses."""
-
-    def __init__(self, network: SimNetwork, name: str) -> None:
-        self._network = network
-        self._name = name
-
-    async def dial(self, factory: Callable[[], asyncio.Protocol], host: str, port: int) -> None:
-        await self._network.dial(self._name, host, factory)
-
-
-class _NoLock:
-    """No other process can use a simulated disk."""
-
-    def __init__(self, directory: Path) -> None:
-        return None
-
-    def release(self) -> None:
-        return None
 
 
 class _Incarnation:
@@ -317,13 +261,13 @@ class SimNode:
         self._buried.clear()
 
     async def _start(self, is_new: bool) -> Running:
-        network = _Dialler(self._network, self.name)
+        network = Dialler(self._network, self.name)
         doors = Doors(
             clock=self.clock,
             random=self._random,
             disk=self.disk,
             network=network,
-            lock=_NoLock,
+            lock=NoLock,
             archive=self._open_archive,
             disk_at=self.disk.at,
             space_at=self._spaces.__getitem__,

@@ -10,8 +10,8 @@ from contextlib import contextmanager
 from typing import Final
 
 from tracegen.backend.sim.cluster import SimCluster
+from tracegen.backend.sim.doors import EPOCH_MS
 from tracegen.backend.sim.loop import SimLoop, Stuck
-from tracegen.backend.sim.node import EPOCH_MS
 from tracegen.backend.sim.small_limits import limits_of
 from tracegen.errors import HarnessError
 from tracegen.history import RunClock

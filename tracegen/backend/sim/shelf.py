@@ -14,7 +14,7 @@ from impl.errors import (
 )
 from impl.model import PART_BYTES
 from tracegen.archive.face import Change
-from tracegen.backend.sim.node import EPOCH_MS
+from tracegen.backend.sim.doors import EPOCH_MS
 from tracegen.systems.amberio.archive.metadata import GENERATION, SHIP
 
 

@@ -16,8 +16,8 @@ import apsw
 
 from impl.bodies import shard
 from impl.errors import BadBytes
+from tracegen.backend.sim.file import SECTOR_BYTES, SimFile
 
-SECTOR_BYTES: Final = 512
 TRACE_BUFFER_BYTES: Final = 1 << 20
 ONLY_SYNCS_SHARE: Final = 0.5
 """How often only the syncs of a failing disk fail, and reads and writes succeed."""
@@ -37,79 +37,6 @@ def is_intact(name: str, content: bytes) -> bool:
     except BadBytes:
         return False
     return True
-
-
-class _File:
-    """A file's bytes as programs read them, and how to undo each write since the last sync.
-
-    After a failed sync, programs may read data that is not on the disk: `platter` then has what is there. Otherwise it
-    is None. A part that `is_unreadable` is on a bad sector. In a database, the page at `rotten` has a wrong checksum.
-    """
-
-    __slots__ = ("content", "is_unreadable", "platter", "rotten", "undo")
-
-    def __init__(self) -> None:
-        self.content = bytearray()
-        self.is_unreadable = False
-        self.platter: bytearray | None = None
-        self.rotten = range(0)
-        self.undo: list[tuple[int, bytes | bytearray, int, bytes]] = []  # offset, bytes before, size before, written
-
-    def write(self, data: bytes, offset: int) -> None:
-        content = self.content
-        size_bytes = len(content)
-        if offset == size_bytes:  # as a log is written
-            self.undo.append((offset, b"", size_bytes, data))
-            content += data
-            return
-        self.undo.append((offset, content[offset : offset + len(data)], size_bytes, data))
-        if offset > size_bytes:
-            content.extend(bytes(offset - size_bytes))
-        content[offset : offset + len(data)] = data
-
-    def truncate(self, size_bytes: int) -> None:
-        self.undo.append((size_bytes, bytes(self.content[size_bytes:]), len(self.content), b""))
-        del self.content[size_bytes:]
-
-    def sync(self) -> None:
-        if self.platter is not None:
-            for offset, _, _, data in self.undo:
-                if not data:
-                    del self.platter[offset:]
-                    continue
-                self.platter.extend(bytes(max(0, offset - len(self.platter))))
-                self.platter[offset : offset + len(data)] = data
-        self.undo.clear()
-
-    def fail_to_sync(self, draw: random.Random) -> None:
-        """The unsynced data is lost or torn, but still readable until the power fails, and treated as written."""
-        seen = bytearray(self.content)
-        self.lose(draw)
-        self.platter, self.content = self.content, seen
-
-    def lose(self, draw: random.Random) -> None:
-        """A power cut: go back to the last sync, then apply those later writes that happened to reach the platter."""
-        written = self.undo
-        self.undo = []
-        if self.platter is not None:
-            self.content, self.platter = self.platter, None
-        else:
-            self._undo(written)
-        for offset, _, _, data in written:
-            fate = draw.random()
-            if fate < 0.5 or not data:
-                continue
-            if fate < 0.7:
-                data = data[: draw.randrange(0, len(data) + 1, SECTOR_BYTES) if len(data) > SECTOR_BYTES else 0]
-            self.write(data, offset)
-        self.undo = []
-
-    def _undo(self, written: list[tuple[int, bytes | bytearray, int, bytes]]) -> None:
-        for offset, before, size_before, _ in reversed(written):
-            self.content[offset:] = self.content[offset:][: max(0, size_before - offset)]
-            self.content[offset : offset + len(before)] = before
-            del self.content[size_before:]
-            self.content.extend(bytes(size_before - len(self.content)))
 
 
 class SimDisk:
@@ -135,7 +62,7 @@ class SimDisk:
         self.log_pages_max: int | None = draw.choice(LOG_PAGES)
         self._draw = draw
         self._appended: BinaryIO | None = None
-        self._files: dict[str, _File] = {}
+        self._files: dict[str, SimFile] = {}
         self._copied: dict[str, bytes] = {}
         self._vfs = _Vfs(self, f"sim-{name}")
 
@@ -288,7 +215,7 @@ class SimDisk:
         self._need_room(sum(map(len, chunks)))
         if self.is_broken_off():
             return
-        made = _File()
+        made = SimFile()
         made.write(b"".join(chunks), 0)
         made.sync()
         self.synced()
@@ -392,7 +319,7 @@ class SimDisk:
 
     # -- for SQLite
 
-    def fail_to_sync(self, file: _File) -> None:
+    def fail_to_sync(self, file: SimFile) -> None:
         """The unsynced data of a file is lost or torn: at once, or readable until the power fails."""
         if self._draw.random() < SEEN_SHARE:
             file.fail_to_sync(self._draw)
@@ -404,8 +331,8 @@ class SimDisk:
         """The session for a file that is opened now; -1 if the process is being killed."""
         return -1 if self._is_over else self.session
 
-    def open(self, name: str) -> _File:
-        return self._files.setdefault(name, _File())
+    def open(self, name: str) -> SimFile:
+        return self._files.setdefault(name, SimFile())
 
     def exists(self, name: str) -> bool:
         return name in self._files

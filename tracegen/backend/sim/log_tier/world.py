@@ -18,9 +18,9 @@ from impl.logtier.settings import LogSettings, WalSettings
 from impl.logtier.tier import Sizes, Surroundings
 from impl.logtier.trace import Trace
 from tracegen.backend.sim.archive import Faults, SimBucket
+from tracegen.backend.sim.doors import SimClock, SimRandom
 from tracegen.backend.sim.log_tier.truth import Truth
 from tracegen.backend.sim.loop import OWNER, Owner, SimLoop
-from tracegen.backend.sim.node import SimClock, SimRandom
 from tracegen.crash.memory_files import MemoryFiles
 
 NODES: Final = ("n1", "n2", "n3")
