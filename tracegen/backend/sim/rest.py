@@ -10,7 +10,7 @@ import hashlib
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
-from impl.model import SYSTEM_START
+from impl.model import SYSTEM_START, UPLOAD_PARTS_START
 from tracegen.archive.shape import ArchiveShape
 from tracegen.backend.sim import stripes
 from tracegen.backend.sim.audit import digests_in, uploads_left
@@ -27,6 +27,8 @@ COLLECT_AFTER_S: Final = 10.0
 """Simulations put garbage collection off, and a body that nobody reads to its end may be garbage."""
 SOON_S: Final = 12.0
 """Work that a scenario's settings put off for longer than this is not waited for."""
+PAGED_GRACE_S: Final = 0.04
+"""A node collects only if it can list all uploads in half the grace period. In tiny pages, that takes this one."""
 LINES_MAX: Final = 10
 
 Nodes = Sequence[tuple[SimNode, Inside]]
@@ -122,8 +124,10 @@ class Rest:
         if not self._scrubs:
             return
         yield from uploads_left(each[1:] for each in heads)
+        is_paged = self._shape.limits == "small" and any(path.startswith(UPLOAD_PARTS_START) for _, path, *_ in heads)
+        has_time = not is_paged or self._shape.parts_grace_s >= PAGED_GRACE_S
         named = {digest for *_, head in heads for digest in digests_in(head)}
-        for node, _ in nodes:
+        for node, _ in nodes if has_time else ():
             for digest in sorted({digest for _, digest in node.parts()} - named):
                 yield f"{node.name} still has the part {digest[:12]}, which nothing names"
 

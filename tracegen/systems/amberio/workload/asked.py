@@ -58,6 +58,11 @@ class Write:
     def sent_id(self) -> str:
         return self.used_id or self.write_id
 
+    @property
+    def is_late_retry(self) -> bool:
+        """Does it repeat a finished write, whose id nodes may forget at any time?"""
+        return bool(self.used_id and self.like)
+
 
 @dataclass(frozen=True)
 class Read:

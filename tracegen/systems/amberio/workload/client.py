@@ -295,7 +295,8 @@ class Client:
     async def _replay_late(self, intention: Intention) -> None:
         """Send a finished write again when nodes may have forgotten its id: they recognise it, or write once more.
 
-        After a retry without an answer there is no third one: the retry may have taken effect.
+        After a retry without an answer there is no third one: the retry may take effect at any time, even after the
+        third was recognised.
         """
         window = self._shared.window
         late = [each for each in self._finished if not window.may_send_again(each.path, each.bound)]
@@ -341,7 +342,7 @@ class Client:
             is_over = result is not None and (result.outcome == "ok" or not in_doubt)
             if is_over or len(tried) > self._retries(intention) or (in_doubt and write.kind not in _SENT_AGAIN):
                 break
-            if not window.may_send_again(write.path, write.bound):
+            if write.is_late_retry or not window.may_send_again(write.path, write.bound):
                 break
             window.hold(write.path, write.bound)
             self._shared.retries += 1
