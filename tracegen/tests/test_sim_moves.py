@@ -162,6 +162,24 @@ def test_a_count_that_mends_does_not_settle_for_one_that_does_not(tmp_path: Path
     run(ClusterShape(slots=1), tmp_path, story)
 
 
+def test_the_ledger_counts_an_object_whose_only_row_has_rotted_as_lost(tmp_path: Path) -> None:
+    async def story(cluster: Operated) -> None:
+        async def count() -> None:
+            cluster.running().moves.count_copies(mends=True)
+
+        await cluster.put("only", 1)
+        await cluster.kill("n1")
+        assert await cluster.rot_rows("n1", "1", "registers") == 1
+        await cluster.start_node("n1")
+        ledger = cluster.running().moves.ledger
+        await cluster.sim_node("n1").run(count())
+        await cluster.until(lambda _: ledger.latest.ended_ms)
+        assert [(each.path, each.verified) for each in ledger.latest.examples] == [("only", ())]
+        assert [await cluster.sim_node("n1").run(ledger.of_path("only"))] == ledger.latest.examples
+
+    run(ClusterShape(nodes=1, factor=1, min_write_replicas=1, slots=1), tmp_path, story)
+
+
 def test_a_node_that_never_starts_does_not_hold_up_the_repair_of_a_dead_one(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -114,10 +114,11 @@ class Copy(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Copies(msgspec.Struct, frozen=True):
-    """Copies by path, up to `until` if there are more."""
+    """Copies by path, and the paths whose rows have rotted; up to `until` if there are more."""
 
     copies: dict[str, Copy]
     until: str | None = None
+    rotten: tuple[str, ...] = ()
 
 
 class Calls:

@@ -9,7 +9,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from impl.cluster import wire
-from impl.errors import AmberioError, BadBytes, InternalError, NotReady
+from impl.errors import AmberioError, BadBytes, InternalError, NotReady, RegisterLost
 from impl.model import UPLOAD_PARTS_START, Register
 from impl.node.life.wiring import Common
 from impl.node.load import Load
@@ -107,14 +107,20 @@ class Inventory:
 
     async def _page(self, after: str) -> Copies:
         checked = await self._store.check_page(after, PAGE)
-        return Copies({row.path: self._copy(row.path, row.register) for row in checked.intact}, checked.next_after)
+        if not all(self._store.health.values()):
+            raise NotReady("a disk has failed, so the page would leave out objects")
+        copies = {row.path: self._copy(row.path, row.register) for row in checked.intact}
+        return Copies(copies, checked.next_after, tuple(row.path for row in checked.rotten))
 
     async def _at(self, paths: Sequence[str]) -> Copies:
-        copies = {}
+        copies, rotten = {}, []
         for path in paths:
             with suppress(AmberioError):
-                copies[path] = self._copy(path, await self._store.read(path))
-        return Copies(copies)
+                try:
+                    copies[path] = self._copy(path, await self._store.read(path))
+                except RegisterLost:
+                    rotten.append(path)
+        return Copies(copies, rotten=tuple(rotten))
 
     def _copy(self, path: str, register: Register) -> Copy:
         versions = register.head.versions if register.head else ()

@@ -10,7 +10,7 @@ A pass that *mends* sends an object again if a replica that answers, and is to k
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -128,7 +128,8 @@ class Ledger:
             async with self._throttle.batch():
                 answers = await self._ask(CheckRows(after), slots)
             until = min((each.until for each in answers.values() if each.until is not None), default=None)
-            listed = {path for each in answers.values() for path in each.copies if until is None or path <= until}
+            known = (path for each in answers.values() for path in (*each.copies, *each.rotten))
+            listed = {path for path in known if until is None or path <= until}
             paths = sorted(path for path in listed if self._locate(path)[0] in slots)
             yield await self._entries(paths, answers, with_shards=with_shards, mends=mends), after
             after = until
@@ -163,7 +164,14 @@ class Ledger:
         for path, entry in entries.items() if with_shards else ():
             if stripes := [ref for ref in dict.fromkeys(newest[path].parts) if ref.code is not None]:
                 entries[path] = msgspec.structs.replace(entry, shards=await self._shards(entry.slot, stripes))
-        return list(entries.values())
+        return [*entries.values(), *self._lost([path for path in paths if not found[path]], answers)]
+
+    def _lost(self, without_copies: list[str], answers: Mapping[str, Copies]) -> Iterator[Entry]:
+        """A row that has rotted may have been an object, unless an intact one says otherwise."""
+        for path in without_copies:
+            slot, group = self._locate(path)
+            if any(path in answers[node].rotten for node in group.nodes if node in answers):
+                yield Entry(path, slot, (), group.nodes)
 
     async def _again(self, paths: list[str], newest: Mapping[str, Copy], nodes: Collection[str]) -> dict[str, Entry]:
         if not paths:
