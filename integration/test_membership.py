@@ -96,13 +96,15 @@ def test_all_nodes_are_replaced_under_load_and_no_request_fails(tmp_path: Path) 
 def test_a_cluster_that_has_replaced_a_node_is_verified_with_the_traces_of_that_node(tmp_path: Path) -> None:
     with running(Changing(tmp_path, 3, trace=True, replication={"total_slots": 8})) as nodes:
         fill(nodes)
+        nodes.json("members", "add", "never", "--address", "127.0.0.1:1")
+        nodes.json("members", "dead", "never")
         nodes.json("members", "replace", "n3", "n4", "--address", nodes.address("n4"))
         nodes.start("n4")
         nodes.settle()
         nodes.kill("n3")
         assert nodes.put("n4", "kept/0", b"again").status == 201
         without = nodes.amberio("verify")
-        assert (without.code, "there is no trace of n3" in without.out) == (2, True), without
+        assert (without.code, "there is no trace of n3, which" in without.out) == (2, True), without
 
         (trace,) = tmp_path.rglob("n3.*.ndjson")
         with trace.open("ab") as torn:

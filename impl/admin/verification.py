@@ -64,11 +64,11 @@ async def verify(
         on_stage("replaying them in TLC")
         began_ms = min(file.line_at(0).time_ms for file in files)
         members = await asyncio.to_thread(_ever_members, run)
-        verdict = await _check(run, "spec/moves/manifest.toml" if members else "spec/register.toml", began_ms, since_ms)
+        verdict = await _check(run, members, began_ms, since_ms)
         _add_timeline(verdict, files, max(began_ms, since_ms))
     except (AmberioError, OSError, msgspec.DecodeError) as error:
         return Verdict(status="unchecked", reasons=[str(error)])
-    if verdict.status != "accepted" and (removed := sorted(members - {file.node for file in files})):
+    if verdict.status != "accepted" and (removed := _untraced(members, files)):
         verdict.status = "unchecked"
         verdict.reasons.append(
             f"there is no trace of {', '.join(removed)}, which may explain all this; copy the trace directory of each "
@@ -93,8 +93,9 @@ def _ever_members(run: Path) -> set[str]:
     return found
 
 
-async def _check(run: Path, manifest: str, began_ms: int, since_ms: int) -> Verdict:
-    described = {"id": "cluster", "manifest": manifest, "traces_only": True}
+async def _check(run: Path, members: set[str], began_ms: int, since_ms: int) -> Verdict:
+    manifest = "spec/moves/manifest.toml" if members else "spec/register.toml"
+    described = {"id": "cluster", "manifest": manifest, "nodes": sorted(members), "traces_only": True}
     (run / "run.json").write_bytes(msgspec.json.encode(described | {"epoch_ms_at_zero_us": began_ms}))
     command = (sys.executable, "-m", "checker", "verify", ".", "--json", "--jvms=1", f"--since-ms={since_ms}")
     pipe = asyncio.subprocess.PIPE
@@ -127,6 +128,10 @@ class _TraceFile:
     def line_at(self, offset: int) -> Line:
         return decode_line(self._content[self._content.rfind(b"\n", 0, offset) + 1 : self._content.find(b"\n", offset)])
 
+    def cites(self, node: str) -> bool:
+        """Does it name an event of this node?"""
+        return self._content.find(f'"{node}.'.encode(), 0) >= 0
+
     def count_before(self, time_ms: int) -> int:
         offset = bisect_left(self._offsets, time_ms, key=lambda at: self.line_at(at).time_ms)
         return self.line_at(offset - 1).seq if offset else 0
@@ -146,6 +151,12 @@ def _add_timeline(verdict: Verdict, files: Sequence[_TraceFile], since_ms: int) 
     for refusal in verdict.refused:
         name, _, seq = refusal.event.rpartition(".")
         refusal.time_ms = by_name[name].time_of(int(seq))
+
+
+def _untraced(members: set[str], files: Sequence[_TraceFile]) -> list[str]:
+    """The members that have taken part and have no trace. One that never started must not excuse a refusal."""
+    absent = members - {file.node for file in files}
+    return sorted(node for node in absent if any(file.cites(node) for file in files))
 
 
 def _missing(files: Sequence[_TraceFile]) -> list[str]:
