@@ -13,6 +13,7 @@ import json
 import runpy
 import sys
 from collections.abc import Mapping, Sequence
+from functools import lru_cache
 from pathlib import Path
 from types import CodeType, ModuleType
 from typing import Final
@@ -38,6 +39,12 @@ def changed(source: str, changes: Sequence[Mapping[str, str]]) -> str:
     return source
 
 
+@lru_cache(maxsize=1024)
+def compiled(source: str, path: str) -> CodeType:
+    """A module without its assertions: one that stopped a bug would hide whether the harness can catch it."""
+    return compile(source, path, "exec", dont_inherit=True, optimize=1)
+
+
 class _Loader(importlib.machinery.SourceFileLoader):
     """Loads one changed file. It neither reads nor writes cached bytecode."""
 
@@ -49,8 +56,7 @@ class _Loader(importlib.machinery.SourceFileLoader):
         return changed(super().get_source(fullname) or "", self._changes)
 
     def get_code(self, fullname: str) -> CodeType:
-        # without assertions: one that stopped the bug would hide whether the harness can catch it
-        return compile(self.get_source(fullname), self.path, "exec", dont_inherit=True, optimize=1)
+        return compiled(self.get_source(fullname), self.path)
 
 
 class _Finder(importlib.abc.MetaPathFinder):

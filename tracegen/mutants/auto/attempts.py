@@ -13,6 +13,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Sequence
+from functools import cache
 from multiprocessing import get_context
 from multiprocessing.connection import Connection
 from pathlib import Path
@@ -25,23 +26,30 @@ from tracegen.backend.choice import can_do
 from tracegen.backend.spawning import die_with_parent
 from tracegen.errors import HarnessError
 from tracegen.mutants.auto import probes
-from tracegen.mutants.catalogue import Change
-from tracegen.mutants.start import install
-from tracegen.swarm import draw_changes, draw_codes
+from tracegen.mutants.catalogue import SOURCES, Change
+from tracegen.mutants.start import compiled, install
+from tracegen.places import RunPlaces
+from tracegen.swarm import draw_changes, draw_codes, log_tier_command
 from tracegen.swarm.child import Child
 
 SEEDS: Final = (*range(1, 49), *draw_changes.BRIEF_SEEDS[:12], *draw_codes.SEEDS[:4])
 CRASH: Final = "crash"
+FILES_CRASH: Final = "crash of the engine files"
 MIGRATION: Final = "crash in a migration"
+LOG_TIER: Final = "the log tier"
+LOG_TIER_SEEDS: Final = range(1, 7)
 HUNG: Final = "the run does not end"
 WALL_S_MAX: Final = 300
 """For a mutant that waits for ever on a real thread, and so uses no processor time."""
-_PRELOADED: Final = ("apsw", "prometheus_client", "structlog", "tornado.web", "yaml", "tracegen.run", __name__)
+_PRELOADED: Final = (
+    *("apsw", "awscrt.checksums", "botocore.exceptions", "cryptography.hazmat.primitives.ciphers.aead"),
+    *("prometheus_client", "structlog", "tornado.web", "yaml", "tracegen.run", __name__),
+)
 _of_thread: Final = threading.local()
 
 
 class Attempt(msgspec.Struct, frozen=True):
-    """A seed, with the name of a shipped scenario, CRASH or MIGRATION. Without a name, the seed draws the scenario."""
+    """A seed, with the name of a shipped scenario, a crash test or LOG_TIER. Without a name, it draws one."""
 
     seed: int
     scenario: str = ""
@@ -60,13 +68,13 @@ class Run(msgspec.Struct, frozen=True):
 
 
 def all_attempts() -> list[Attempt]:
-    """The first seeds of each range of the swarm, every scenario that can be simulated, and two crash tests."""
+    """The first seeds of each range of the swarm and of the log tier, each scenario of the simulator, crash tests."""
     shipped = [each for each in map(scenarios.find, scenarios.names()) if can_do("sim", each)]
     return [
         *(Attempt(seed) for seed in SEEDS),
         *(Attempt(each.seed, each.name) for each in shipped if each.group != "mutants"),
-        Attempt(1, CRASH),
-        Attempt(1, MIGRATION),
+        *(Attempt(seed, LOG_TIER) for seed in LOG_TIER_SEEDS),
+        *(Attempt(1, name) for name in (CRASH, FILES_CRASH, MIGRATION)),
     ]
 
 
@@ -81,6 +89,7 @@ def run(attempt: Attempt, changes: Sequence[Change], cpu_s_max: float) -> Run:
 
 def _fork(attempt: Attempt, changes: Sequence[Change], cpu_s_max: float) -> Run:
     assert "impl" not in sys.modules, "code that has been imported cannot be changed"
+    _compile_ahead(changes)
     context = get_context("fork")
     ours, theirs = context.Pipe(duplex=False)
     with ours, tempfile.TemporaryDirectory(prefix="amberio-auto-", ignore_cleanup_errors=True) as keep:
@@ -101,6 +110,20 @@ def _fork(attempt: Attempt, changes: Sequence[Change], cpu_s_max: float) -> Run:
             process.join()
 
 
+def _compile_ahead(changes: Sequence[Change]) -> None:
+    """Compile here, once, what each run would: files with assertions, and those that are replaced as a whole."""
+    for path, source in _sources().items():
+        own = [change.replace for change in changes if change.find == source]
+        if own or "assert " in source:
+            compiled(own[0] if own else source, path)
+
+
+@cache
+def _sources() -> dict[str, str]:
+    files = (file for file in (SOURCES / "impl").rglob("*.py") if "tests" not in file.parts)
+    return {str(file): file.read_text(encoding="utf-8") for file in files}
+
+
 def _run_here(attempt: Attempt, changes: Sequence[Change], cpu_s_max: float, keep: Path, pipe: Connection) -> None:
     die_with_parent()
     with open(os.devnull, "w") as nowhere:
@@ -109,11 +132,19 @@ def _run_here(attempt: Attempt, changes: Sequence[Change], cpu_s_max: float, kee
     signal.setitimer(signal.ITIMER_REAL, WALL_S_MAX)
     install([msgspec.to_builtins(change) for change in changes])
     try:
-        findings = _crash(attempt) if attempt.scenario in (CRASH, MIGRATION) else _simulate(attempt, keep)
+        findings = _findings(attempt, keep)
     except Exception as error:  # such as a server that cannot be imported
         findings = [repr(error)]
     finding = findings[0].strip().splitlines()[-1] if findings else ""
     pipe.send_bytes(msgspec.msgpack.encode(Run(attempt, finding, round(time.process_time(), 2), dict(+probes.hits))))
+
+
+def _findings(attempt: Attempt, keep: Path) -> Sequence[str]:
+    if attempt.scenario in (CRASH, FILES_CRASH, MIGRATION):
+        return _crash(attempt)
+    if attempt.scenario == LOG_TIER:
+        return log_tier_command.try_seed(attempt.seed, RunPlaces(keep / "run")).found
+    return _simulate(attempt, keep)
 
 
 def _simulate(attempt: Attempt, keep: Path) -> Sequence[str]:
@@ -129,5 +160,6 @@ def _crash(attempt: Attempt) -> Sequence[str]:
 
     quiet_logs()
     gc.enable()
-    outcome = asyncio.run(try_seed(attempt.seed, attempt.scenario == MIGRATION, is_first_enough=True))
+    engine = "files" if attempt.scenario == FILES_CRASH else "sqlite"
+    outcome = asyncio.run(try_seed(attempt.seed, attempt.scenario == MIGRATION, is_first_enough=True, engine=engine))
     return [f"crash: {fault.says}" for fault in outcome.faults]
