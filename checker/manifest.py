@@ -174,7 +174,8 @@ class Answers(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     A write is decided by one of the `proposals`, and answered after an `acknowledgement` with the same value in the
     field `known_by`. A read is answered after a `read`, or after the acknowledgement of a proposal whose operation is
     `reading`. A page of a list is answered after a `list`. The other fields have the same names as in histories. The
-    system itself writes to paths that begin with `internal`, if that is given; clients write to all others.
+    system itself writes to paths that begin with `internal`, if that is given; clients write to all others. With one of
+    the `acceptances`, a replica stores a write, so that it may still take effect.
     """
 
     proposals: tuple[str, ...]
@@ -184,6 +185,7 @@ class Answers(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     reading: str
     list: str | None = None
     internal: str | None = None
+    acceptances: tuple[str, ...] = ()
     scans: Scans | None = None
 
 

@@ -8,6 +8,7 @@ both together show that the answers reflect what the nodes did. So
     if it was replayed, the answer matches the proposal that applied it;
     a write takes effect once, though it may be proposed several times;
     a write that failed has no acknowledged effect, and one that was refused has the outcome that its status means;
+    one that failed without a decision is stored on no replica, as a later read could still make it take effect;
     a read has an event at the node that answered, at the generation in the answer, which it shares with no other read,
     and what it returned was proposed as that generation.
 
@@ -61,6 +62,7 @@ def check(served: Served, operations: Sequence[Operation], answers: Answers) -> 
         if (span := _check_write(served, write, faults)) is not None:
             pinned[write.node].append((write, span))
     faults += _check_failed(served, writes)
+    faults += _check_given_up(served, writes)
     all_writes = [operation for operation in operations if operation.is_write]
     faults += _check_unasked(served, all_writes, answers)
     faults += _check_once(served, all_writes)
@@ -245,6 +247,14 @@ def _check_failed(served: Served, writes: Sequence[Operation]) -> Iterator[Histo
                 if found.outcome == "applied":
                     text = f"it failed with status {write.status}, but {node} acknowledges it as {found.generation}"
                     yield _fault(write, text)
+
+
+def _check_given_up(served: Served, writes: Sequence[Operation]) -> Iterator[HistoryFault]:
+    """A refusal is a decision, and supersedes earlier attempts. Other errors do not, so the outcome is unknown."""
+    excused = {write.sent_id for write in writes if write.outcome != "failed" or write.status in DECIDED}
+    for write in (each for each in writes if each.is_id_traced and each.sent_id not in excused):
+        if node := served.accepted.get((write.path, write.sent_id)):
+            yield _fault(write, f"it failed with status {write.status}, but {node} has stored it")
 
 
 class _Windows:

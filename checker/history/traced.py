@@ -6,7 +6,7 @@ The section `answers` of the manifest names these events. `served.py` checks the
 import re
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Sequence
-from functools import cache
+from functools import cache, cached_property
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
@@ -89,10 +89,12 @@ class Served:
         """The proposals to make a generation, by path and generation. At most one of each was chosen."""
         self.refusals: defaultdict[tuple[str, str], list[int]] = defaultdict(list)
         """The places of acknowledged refusals, by node and path."""
+        self._run, self._answers = run, answers
         proposals = self.proposals
         applied: defaultdict[tuple[str, str | None], set[int]] = defaultdict(set)
         acknowledged: list[tuple[str, int, TracedEvent]] = []
-        for node, place, event in _events(run, answers):
+        kinds = (*answers.proposals, answers.acknowledgement, answers.read, answers.list or answers.read)
+        for node, place, event in _events(run, answers, kinds):
             self.nodes.add(node)
             if event.event == answers.acknowledgement:
                 acknowledged.append((node, place, event))
@@ -125,6 +127,12 @@ class Served:
                     generations = applied[event.path, proposal.write_id]
                 for generation in generations:
                     self.made[node, event.path, generation].append(shown)
+
+    @cached_property
+    def accepted(self) -> dict[tuple[str, str | None], str]:
+        """A node that has stored a write, by path and write id. The traces are read again, as few runs need this."""
+        events = _events(self._run, self._answers, self._answers.acceptances)
+        return {(event.path, event.write_id): node for node, _, event in events if event.outcome in ("", "applied")}
 
     def answered(self, write: Operation) -> Sequence[Acknowledged]:
         """What the node that answered acknowledged of this write: found by write id, or by the generation answered."""
@@ -169,10 +177,9 @@ def _decoder(known_by: str) -> "msgspec.json.Decoder[Any]":
     return msgspec.json.Decoder(msgspec.defstruct("Event", fields, gc=False))
 
 
-def _events(run: Path, answers: Answers) -> Iterator[tuple[str, int, TracedEvent]]:
-    """The events that account for answers, with their nodes and places, in each node's order."""
+def _events(run: Path, answers: Answers, kinds: Sequence[str]) -> Iterator[tuple[str, int, TracedEvent]]:
+    """The events of these kinds, with their nodes and places, in each node's order."""
     decode = _decoder(answers.known_by).decode
-    names = (*answers.proposals, answers.acknowledgement, answers.read, answers.list or answers.read)
     files = []
     for file in run.glob("traces/*.ndjson"):
         node, _, incarnation = file.stem.rpartition(".")
@@ -180,7 +187,7 @@ def _events(run: Path, answers: Answers) -> Iterator[tuple[str, int, TracedEvent
     before = 0
     for node, _, file in sorted(files):
         text = file.read_bytes()
-        for start, line in lines_of(text, names):
+        for start, line in lines_of(text, kinds):
             try:
                 yield node, before + start, decode(line)
             except msgspec.MsgspecError as error:

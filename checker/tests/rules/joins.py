@@ -51,11 +51,17 @@ REFUSAL = write(2, "f", 1, "refused", condition="absent")
 BY_S3 = replace(REFUSED, is_id_traced=False)
 UPLOAD = replace(W1, parts=2, is_id_traced=False)
 REPLAY = write(3, "w1", 1, "replayed")
+GIVEN_UP = put("w1", 0, 10, node="n1", outcome="failed", status=503)
+STORED = accept(1, PATH) | {"write_id": "w1"}
 SCANNED = [accept(1, PATH), answer(1, [(PATH, 1)])]
 
 RIGHT = {
     "writes and a read": Records([W1, REFUSED, READ], [*T1, *REFUSAL, read(1)]),
     "a replay of what another node proposed": Records([W1], REPLAY, {"n2": T1[:1]}),
+    "a failed write that no replica has stored": Records([GIVEN_UP], T1[:1]),
+    "a refusal after an attempt that a replica has stored": Records(
+        [W1, REFUSED], T1 + REFUSAL, {"n2": [STORED | {"write_id": "f"}]}
+    ),
     "a write that lost its first ballot": Records([W1], [T1[0], *write(2, "w1", 1)]),
     "a write under an id that nodes have forgotten": Records(
         [W1, replace(W2, used_id="w1")], T1 + write(2, "w1", 2, etag=E2)
@@ -111,7 +117,9 @@ WRONG = {
     ),
     "a write that took effect at two nodes": Records([W1], T1, {"n2": write(2, "w1", 2)}),
     "a write without an answer that took effect twice": Records([LOST], write(1, "u", 1) + write(2, "u", 2)),
-    "a failed write that took effect": Records([put("w1", 0, 10, node="n1", outcome="failed", status=503)], T1),
+    "a failed write that took effect": Records([GIVEN_UP], T1),
+    "a failed write that a replica has stored": Records([GIVEN_UP], T1[:1], {"n2": [STORED]}),
+    "a failed write that its node has claimed": Records([GIVEN_UP], [T1[0] | {"event": "Claim"}]),
     "a write that no client sent": Records([W1], T1 + T2),
     "an attempt of a size that no client sent": Records([replace(LOST, size_bytes=8)], write(1, "u", 1)[:1]),
     "writes acknowledged in the wrong order": Records([W1, W2], T2 + T1),
