@@ -125,7 +125,11 @@ HaveReceived(v) ==
 
 Finishes(v, next) == next.epoch > v.epoch /\ next.source.replicas = v.target.replicas
 
+(* A slot gets other replicas only by a move.  A node may skip epochs, but its driver does not. *)
+Follows(v, next) == next.epoch = v.epoch + 1 => next.source \in {v.source, v.target}
+
 ReplayEnter(e) ==
+    /\ Follows(view[Enter_node(e)], ViewOf(e))
     /\ Finishes(view[Enter_node(e)], ViewOf(e)) => Once(HaveReceived(view[Enter_node(e)]))
     /\ view' = [view EXCEPT ![Enter_node(e)] = ViewOf(e)]
     /\ out' = IF Enter_move(e) # 0 THEN out

@@ -133,6 +133,9 @@ class Epochs:
         before, self._view[event.node] = self._view[event.node], event
         if not event.move:
             (self._out.discard if event.node in event.source else self._out.add)(event.node)
+        sides = [(set(nodes), quorum) for nodes, quorum in _sides(before)]
+        if event.epoch == before.epoch + 1 and (set(event.source), event.source_quorum) not in sides:
+            return "Follows(view[n], ViewOf(e))"
         done = {each.node for each in self._received if each.move >= before.move}
         is_finished = event.epoch > before.epoch and set(event.source) == set(before.target)
         return "HaveReceived(view[n])" if is_finished and not _receivers(before) <= done else ""
