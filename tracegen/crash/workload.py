@@ -7,6 +7,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from functools import partial
+from itertools import cycle, islice
 from pathlib import Path
 from random import Random
 from typing import Final
@@ -95,18 +96,18 @@ class Workload:
         self._round = 1
 
     async def run(self, steps: int) -> None:
-        """Start the store, take this many steps, and stop it."""
+        """Start the store, take this many steps, and stop it. No kind of step is repeated before all were taken."""
         self._start()
         kinds: tuple[Callable[[], Awaitable[None]], ...]
         kinds = (
             *(self._write, self._write, self._write, self._store_body),
-            *(self._discard, self._reserve, self._restart, self._fail, self._fail, self._fail_to_name),
-            self._archive,
+            *(self._discard, self._reserve, self._restart, self._fail, self._fail, self._archive),
+            *(partial(self._fail_to_name, restarts=restarts) for restarts in (False, True)),
         )
         if self._engine != "sqlite":  # there, removing a row is a write like any other
             kinds += (self._forget, self._forget)
-        for _ in range(steps):
-            await self._chance.choice(kinds)()
+        for step in islice(cycle(self._chance.sample(kinds, len(kinds))), steps):
+            await step()
         await self._store.close()
 
     def _start(self) -> None:
@@ -132,7 +133,7 @@ class Workload:
         for path in PATHS:
             self._witness.reads(path, await self._store.registers.read(path))
 
-    async def _fail_to_name(self) -> None:
+    async def _fail_to_name(self, *, restarts: bool) -> None:
         """A part is stored, but the sync of its directory fails; the client then retries, perhaps after a restart."""
         slot = slot_of(self._chance.choice(PATHS))
         first, second = (self._witness.asks_part(slot, self._chance.randbytes(100)) for _ in range(2))
@@ -141,7 +142,7 @@ class Workload:
         with suppress(AmberioError):
             await self._put(second)
         self._witness.fail_sync(NEVER)
-        if self._chance.random() < 0.5:
+        if restarts:
             await self._restart()
         await self._put(second)
 
