@@ -7,8 +7,9 @@ error messages, assertions, annotations.
 
 import ast
 import hashlib
+from collections.abc import Iterator, Sequence
 from functools import cached_property
-from itertools import pairwise
+from itertools import groupby, pairwise
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -66,7 +67,14 @@ class _Edit(NamedTuple):
 def mutants_of(file: str, source: str) -> list[Made]:
     """All mutants of a source file, in line order."""
     made = [_made(file, source, edit) for edit in _Edits(source).edits]
-    return sorted(made, key=lambda one: (one.line, one.what))
+    return list(_numbered(sorted(made, key=lambda one: (one.line, one.what))))
+
+
+def _numbered(made: Sequence[Made]) -> Iterator[Made]:
+    """Equal descriptions in one line get a number from the second on, so that an argument covers only one of them."""
+    for _, alike in groupby(made, key=lambda one: (one.line, one.what)):
+        for number, one in enumerate(alike, start=1):
+            yield one if number == 1 else msgspec.structs.replace(one, what=f"{one.what} ({number})")
 
 
 class _Edits(ast.NodeVisitor):

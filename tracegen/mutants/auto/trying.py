@@ -20,16 +20,15 @@ from tracegen.mutants.auto.probes import Probe, with_probes
 from tracegen.mutants.catalogue import SOURCES, Change, Mutant
 from tracegen.mutants.groups import Group, culprits, grouped
 
-EQUIVALENT: Final = Path(__file__).parent / "equivalent.toml"
+ARGUED: Final = Path(__file__).parent / "argued"
 HONEST_S_MAX: Final = 120.0
 HANGS_AFTER_S: Final = 4.0
 SLOWER_MAX: Final = 4
 """A run hangs if it takes this many times the processor time of the honest server with probes, plus HANGS_AFTER_S."""
-BREADTH_PER_S: Final = 5
-"""A second of a run is worth as much as reaching this many more mutants of a module."""
-GROUP_MAX: Final = 12
+ALONE_MAX: Final = 2
+GROUP_MAX: Final = 24
 
-Result = Literal["caught", "hung", "argued", "survived", "not reached"]
+Result = Literal["caught", "hung", "argued", "beyond", "survived", "not reached"]
 Runner = Callable[[Attempt, Sequence[Change], float], Run]
 Line = TypeVar("Line")
 
@@ -61,8 +60,9 @@ class _Entry(msgspec.Struct, frozen=True):
 @cache
 def argued() -> dict[tuple[str, str, str], str]:
     """The reason why a mutant may survive, by its file, line of code and change."""
-    files = msgspec.toml.decode(EQUIVALENT.read_bytes(), type=dict[str, list[Argued]])
-    return {(file, one.code, what): one.why for file, own in files.items() for one in own for what in one.changes}
+    packages = (each.read_bytes() for each in ARGUED.glob("*.toml"))
+    files = (item for each in packages for item in msgspec.toml.decode(each, type=dict[str, list[Argued]]).items())
+    return {(file, one.code, what): one.why for file, own in files for one in own for what in one.changes}
 
 
 class Trials:
@@ -87,20 +87,24 @@ class Trials:
             _append(self._honest_file, self.honest[attempt])
 
     def try_alone(self, made: Made) -> None:
-        """Try a mutant in a cheap run where it often makes a difference, then in one that uses most of its module."""
+        """Try a mutant in a cheap run where it often makes a difference, then in the run that is most about its module.
+
+        That is the one that reaches the module's rarely used code, and the mutant more often than others do.
+        """
         hits = self._hits(made)
-        neighbours = {name for name, other in self._made.items() if other.file == made.file}
+        neighbours = [other for other in self._made.values() if other.file == made.file and other.probe]
+        rarity = {other.name: 1 / len(reached) for other in neighbours if (reached := self._hits(other))}
 
         def density(run: Run) -> float:
-            return math.log1p(hits[run.attempt]) / run.cpu_s**2
+            return math.log1p(hits[run.attempt]) ** 2 / run.cpu_s
 
-        def breadth(run: Run) -> float:
-            return len(neighbours & run.hits.keys()) - BREADTH_PER_S * run.cpu_s
+        def focus(run: Run) -> float:
+            return density(run) * sum(share for name, share in rarity.items() if name in run.hits)
 
-        for worth in (density, breadth) if hits else ():
-            best = max((self.honest[each] for each in sorted(hits, key=str)), key=worth).attempt
-            if self._is_open(made, best):
-                self._fails(best, (made.name,))
+        for worth in (density, focus) if hits else ():
+            untried = [self.honest[each] for each in sorted(hits, key=str) if self._is_open(made, each)]
+            if untried and len(self._runs[made.name]) < ALONE_MAX:
+                self._fails(max(untried, key=worth).attempt, (made.name,))
 
     def try_together(self, chosen: Sequence[Made], attempt: Attempt) -> None:
         """Try in this attempt all of these mutants that it may catch, and no earlier one has."""
@@ -117,7 +121,7 @@ class Trials:
             result: Result = "hung" if found.finding == HUNG else "caught"
             return Tried(made, result, len(runs), f"{found.attempt}: {found.finding}")
         if why := argued().get((made.file, made.code, made.what)):
-            return Tried(made, "argued", len(runs), why)
+            return Tried(made, "beyond" if why.startswith("Beyond") else "argued", len(runs), why)
         return Tried(made, "survived" if self._hits(made) else "not reached", len(runs))
 
     def _hits(self, made: Made) -> dict[Attempt, int]:
