@@ -55,7 +55,7 @@ NEMESES: Final = (
 )
 LOSES_COPIES: Final = frozenset(("bit_rot", "bad_sectors", "disk_lost", "rotten_rows"))
 """Faults that destroy a node's copies: if two of them hit different nodes, there may be no other copy."""
-DRILLS: Final = ("failure_detector", "object_lock", "lifecycle", "deliveries", "roles", "catalog")
+DRILLS: Final = ("failure_detector", "object_lock", "lifecycle", "deliveries", "roles", "catalog", "archive")
 SYMBOLIC_TARGETS: Final = ("random", "next", "minority", "coordinator", "all")
 NODES_MAX: Final = 16
 DISKS_MAX: Final = 4
@@ -85,7 +85,7 @@ class ClusterShape:
       clients send and take bodies slowly, or hang up midway. Only in the simulator.
     - `racks`: the nodes are dealt to this many racks in turn; 0: each has its own.
     - `drill`: "failure_detector" ends a simulated run of three or more nodes with `backend/sim/detector_drill.py`.
-      The other DRILLS test roles, tables and bucket rules beside a load of S3 clients (`systems/amberio/drills`).
+      The other DRILLS test one feature beside a load of S3 clients (`backend/sim/rules.py`).
     - `changes`: how the membership changes (`systems/amberio/drills/operators.py`); the last `spares` of the nodes
       are no members at first.
     - `code`: how bodies above 64 KiB are stored, such as "rs 4+2" (`codes.py`). A node that restarts takes
@@ -211,7 +211,8 @@ class FaultSpec:
     - `share`: the share of requests to the archive that are hit, or of keys that it refuses.
     - `late_s`: how long after it was sent a late request to the archive may arrive.
     - `slows`: the operations that take longer on a slow disk: all, or only syncs.
-    - `table`: where bits flip: in some registers, their root page, or the events that the node's trace may still lack.
+    - `table`: where bits flip: in some registers, their root page, the events that the node's trace may still lack, or
+      SQLite's log; that only in the simulator.
     """
 
     nemesis: str
@@ -346,6 +347,8 @@ def parse(table: Mapping[str, object], path: Path) -> Scenario:
         reader.fault("cluster.apis", "is mixed", 'it needs a workload with api = "s3" and no versioning')
     if cluster.drill in DRILLS[1:] and workload.api != "s3":
         reader.fault("cluster.drill", f"is {cluster.drill!r}", 'it needs workload.api = "s3"')
+    if cluster.drill == "archive" and archive.kind != "s3":
+        reader.fault("cluster.drill", "is 'archive'", 'it needs [archive] kind = "s3"')
     if archive.holds and (wrong := _no_import(scenario)):
         reader.fault("archive.holds", f"is {archive.holds}", wrong)
     reader.finish()
@@ -506,7 +509,7 @@ def _fault(reader: TableReader, cluster: ClusterShape, archive: ArchiveShape, du
         share=reader.number("share", 0.5, 0.01, 1.0),
         late_s=reader.number("late_s", 2.0, 0.05, 60.0),
         slows=reader.choice("slows", "all", ("all", "syncs")),
-        table=reader.choice("table", "registers", ("registers", "registers_root", "events")),
+        table=reader.choice("table", "registers", ("registers", "registers_root", "events", "log")),
     )
     if cluster.nodes < NODES_FOR[spec.shape]:
         reader.fault("shape", f"is {spec.shape!r}", f"that takes {NODES_FOR[spec.shape]} nodes or more")

@@ -20,6 +20,7 @@ CANNOT: Final[Mapping[str, frozenset[str]]] = {
     "sim": frozenset(CONTAINER_NEMESES),
 }
 """The nemeses that each backend lacks."""
+_LOOKING_STEPS: Final = ("emptied", "only", "weigh slots", "note parts", "audit ledger", "find copies")
 WHAT: Final = {"process": "real processes", "docker": "containers", "sim": "simulated nodes"}
 
 
@@ -53,10 +54,10 @@ def _lacking(backend: str, scenario: Scenario) -> list[str]:
         faults.append("the engine memory")  # the simulator's checks look for data on disks
     simulated = {
         "small limits": scenario.cluster.limits == "small",
+        "a rotten log": any(fault.table == "log" for fault in scenario.faults),
         "a later code": scenario.cluster.later_code != "same",
         "a drill": scenario.cluster.drill not in ("none", "catalog"),
-        "a look at the nodes' parts": "note parts" in scenario.cluster.changes,
-        "an audit of the ledger": any(step in scenario.cluster.changes for step in ("audit ledger", "find copies")),
+        "a look into the nodes": any(step in scenario.cluster.changes for step in _LOOKING_STEPS),
     }
     return [*faults, *(what for what, is_used in simulated.items() if is_used and backend != "sim")]
 

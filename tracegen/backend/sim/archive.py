@@ -9,7 +9,7 @@ import asyncio
 import contextvars
 import random
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Final, Literal, TypeVar, cast
@@ -77,6 +77,7 @@ class SimBucket:
         self.on_change: Callable[[], None] = lambda: None
         self.late = 0
         self.cut_off: set[str] = set()
+        self.refused_keys: set[str] = set()
         self.done: Counter[str] = Counter()
         self.requests: Counter[str] = Counter()
         self.in_flight = 0
@@ -94,10 +95,10 @@ class SimBucket:
 
     # -- for the harness
 
-    def hold(self, existing: Sequence[Existing]) -> None:
-        """Have these objects from the start."""
+    def hold(self, existing: Sequence[Existing], metadata: Mapping[str, str] | None = None) -> None:
+        """Have these objects from the start, each with this metadata."""
         for each in existing:
-            self._shelf.put_object(each.key, each.body, Label(each.content_type, {}), ALWAYS)
+            self._shelf.put_object(each.key, each.body, Label(each.content_type, dict(metadata or {})), ALWAYS)
         self._shelf.changes.clear()
 
     def objects(self) -> dict[str, tuple[Archived, bytes]]:
@@ -173,8 +174,9 @@ class SimBucket:
         fate = self._draw_fate(asked.operation)
         if self._is_kept_away(asked):
             return
-        if asked.name in self._ways and self._ways[asked.name].faults.refuses(asked.key):
-            self._ways[asked.name].done["refuse"] += 1
+        way = self._ways.get(asked.name)
+        if way is not None and (asked.key in self.refused_keys or way.faults.refuses(asked.key)):
+            way.done["refuse"] += 1
             fate = _Fate(False, ArchiveRefused(f"{asked.operation} {asked.key}: 403 AccessDenied"))
         else:
             fate = self._draw_fate_of_way(asked) or fate

@@ -14,7 +14,7 @@ is behind, where nodes evict: the archive may have replaced it since.
 import hashlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing
-from pathlib import PurePath
+from pathlib import Path, PurePath
 from typing import Final
 
 from impl.model import (
@@ -35,6 +35,7 @@ from tracegen.backend.sim import stripes
 from tracegen.backend.sim.disks import SimDisks
 from tracegen.backend.sim.small_limits import PIECE_BYTES
 from tracegen.backend.sim.vfs import SimDisk, is_intact
+from tracegen.systems.amberio.tombstone_ages import forgotten
 
 PATHS_MAX: Final = 1_000_000
 HEADS_BYTES_MAX: Final = 1 << 30
@@ -98,6 +99,16 @@ def rotten_rows(databases: Databases) -> list[str]:
                 if not row.path.startswith(SYSTEM_START)
             ]
     return problems
+
+
+def rows_left(databases: Databases, traces: Path) -> list[str]:
+    """One line for each row that a node still has, though its trace says that it has forgotten the path."""
+    return [
+        f"{node} has forgotten {path}, and still has its row"
+        for node, engines in databases.items()
+        if (paths := forgotten(traces, node))
+        for path in sorted(paths.intersection(_heads(engines)))
+    ]
 
 
 def uploads_left(accepted: Iterable[tuple[str, Ballot, Head]]) -> list[str]:

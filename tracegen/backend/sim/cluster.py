@@ -24,7 +24,7 @@ from tracegen.archive.shape import KEY_PREFIX, NO_ARCHIVE, ArchiveShape
 from tracegen.backend.face import Crossing, NodeState
 from tracegen.backend.sim import stripes
 from tracegen.backend.sim.archive import SimBucket
-from tracegen.backend.sim.audit import audit, rotten_rows, unstored
+from tracegen.backend.sim.audit import audit, rotten_rows, rows_left, unstored
 from tracegen.backend.sim.connection import SimConnection
 from tracegen.backend.sim.detector_drill import DetectorDrill
 from tracegen.backend.sim.disks import SimDisks
@@ -35,7 +35,7 @@ from tracegen.backend.sim.network import SimNetwork, Way
 from tracegen.backend.sim.node import SimNode, quiet_logs
 from tracegen.backend.sim.old_copies import old_for_certain
 from tracegen.backend.sim.rest import Rest
-from tracegen.backend.sim.rotting import rot
+from tracegen.backend.sim.rotting import rot, rot_log
 from tracegen.backend.sim.rules import DRILLS, SimCourier
 from tracegen.backend.sim.settings import (
     SECRET,
@@ -250,6 +250,8 @@ class SimCluster:
         for node in self._nodes.values():
             node.check_marks()
             node.check_parts(self._paths, self._may_lack_parts)
+            if inside := node.inside():
+                self._problems += self.operators.audit(inside.running.node.membership())
         if self._settings.bodies.rules:
             self._watch_removals()
         self.loop.call_later(WATCH_EVERY_S, self._keep_watch, context=contextvars.Context())
@@ -309,6 +311,8 @@ class SimCluster:
         table, evicts = self._table, self._settings.archive.evict_above_bytes > 0
         problems += audit(self._disks, self._databases, table.table, table.write_quorum, archived, evicts=evicts)
         problems += rotten_rows(self._databases)
+        if self.operators.shape.tombstone_grace_s:
+            problems += rows_left(self._databases, self._places.traces)
         return problems
 
     def close(self) -> None:
@@ -352,6 +356,8 @@ class SimCluster:
     async def rot_rows(self, node: str, seed: str, table: str) -> int:
         assert self._nodes[node].owner is None, f"{node} has its disk in use"
         self._lost_registers.add(node)
+        if table == "log":
+            return sum(rot_log(disk, seed) for disk in self._numbered(node).values())
         return sum(rot(opening(), self._disks[node], seed, table) for opening in self._databases[node])
 
     async def spoil_part(self, node: str) -> bool:

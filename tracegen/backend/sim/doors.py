@@ -9,6 +9,7 @@ from typing import Final
 from tracegen.backend.sim.loop import SimLoop
 from tracegen.backend.sim.network import SimNetwork
 
+CLUSTER_ID: Final = "simulated"
 EPOCH_MS: Final = 1_800_000_000_000
 """The wall-clock time at which a run begins. Its value is arbitrary: nothing may depend on it."""
 

@@ -1,8 +1,14 @@
 """The operators of a simulated cluster (`systems/amberio/drills/operators.py`), who can look into its nodes.
 
 Time is exact here, so what a script waits for must happen while the load lasts. In the end, all nodes must also have
-dropped what has moved. A change that is confirmed must be in the epoch that the answer names. There are four more
-steps, for runs in which no part is collected, evicted or lost:
+dropped what has moved. A change that is confirmed must be in the epoch that the answer names. Each epoch must place its
+slots as promised (`placement_audit.py`). There are more steps here:
+
+    emptied n1              it must hold no slot by now
+    only n1 n4              n4 must have the first slots of n1, and no other slot have moved
+    weigh slots             each node's share of the slots must follow its weight
+
+And these, for runs in which no part is collected, evicted or lost:
 
     note parts              which parts all replicas of their slots have
     find parts              all replicas, whichever they are by now, must have those
@@ -13,6 +19,7 @@ steps, for runs in which no part is collected, evicted or lost:
 import asyncio
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
+from itertools import islice
 from typing import Final
 
 import msgspec
@@ -23,6 +30,7 @@ from impl.protocol.membership import Membership
 from impl.storage.uses import Part
 from tracegen.backend.sim.ledger_audit import audit_ledger, missing_copies
 from tracegen.backend.sim.node import SimNode
+from tracegen.backend.sim.placement_audit import misplaced, moved_needlessly, unfair_shares
 from tracegen.errors import StruckAgain
 from tracegen.scenario import ClusterShape
 from tracegen.systems.amberio.drills.operators import AGAIN_S, Operators, Request, Topic
@@ -37,25 +45,42 @@ class MembershipDrill(Operators):
         super().__init__(shape, seed)
         self._nodes = nodes
         self._noted: set[Part] = set()
-        self._problems: list[str] = []
+        self._first: Membership
+        self._audited = -1
 
     async def run(self, step: str) -> None:
-        if step == "note parts":
-            self._noted = self._replicated_parts()
-        elif step == "find parts":
-            lacking = sorted(self._noted - self._replicated_parts())
-            self._problems += (f"the part {digest[:12]} has not moved with slot {slot}" for slot, digest in lacking)
-        elif step == "audit ledger":
-            self._problems += await self._audit_ledger()
-        elif step == "find copies":
-            self._problems += await missing_copies(self._nodes, self._latest().groups)
-        else:
-            await super().run(step)
+        match step.split():
+            case ["emptied", node]:
+                if held := sum(node in group.nodes for group in self._latest().groups):
+                    self.problems.append(f"{node} still holds {held} slots")
+            case ["only", old, new]:
+                self.problems += islice(moved_needlessly(self._first, self._latest(), old, new), 1)
+            case ["weigh", "slots"]:
+                self.problems += unfair_shares(self._latest())
+            case ["note", "parts"]:
+                self._noted = self._replicated_parts()
+            case ["find", "parts"]:
+                lacking = sorted(self._noted - self._replicated_parts())
+                self.problems += (f"the part {digest[:12]} has not moved with slot {slot}" for slot, digest in lacking)
+            case ["audit", "ledger"]:
+                self.problems += await self._audit_ledger()
+            case ["find", "copies"]:
+                self.problems += await missing_copies(self._nodes, self._latest().groups)
+            case _:
+                await super().run(step)
+
+    def audit(self, membership: Membership) -> Iterator[str]:
+        """What is wrong with a membership that a node is in, unless its epoch has been looked at."""
+        if self._audited < 0:
+            self._first = membership
+        if membership.epoch > self._audited:
+            self._audited = membership.epoch
+            yield from (f"epoch {membership.epoch}: {line}" for line in islice(misplaced(self._first, membership), 1))
 
     async def end(self) -> list[str]:
         found = await super().end()
         late, self.late = self.late, []  # a finding here, not an excuse
-        return found or late or self._problems
+        return found or late
 
     async def start_node(self, node: SimNode) -> None:
         """Wait until the node serves, or is out: on an empty disk, it then starts only once it is added again."""
@@ -77,7 +102,7 @@ class MembershipDrill(Operators):
             asked = msgspec.convert(request, MembershipChange)
             plan = await node.run(changes.change(asked))
             if plan is not None and (now := inside.running.node.membership()).epoch == plan.epoch:
-                self._problems += (f"epoch {now.epoch} was confirmed without {what}" for what in _lacking(now, asked))
+                self.problems += (f"epoch {now.epoch} was confirmed without {what}" for what in _lacking(now, asked))
             return plan is not None
         return False
 

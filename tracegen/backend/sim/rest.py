@@ -118,9 +118,10 @@ class Rest:
             for path, _, register in inside.rows
             if register is not None and register.head is not None
         ]
-        for name, path, _, head in heads if self._forgets else ():
-            if head.deleted and not head.versions and head.recent and not path.startswith(SYSTEM_START):
-                yield f"{name} still has the tombstone of {path}"
+        for node, inside in nodes if self._forgets else ():
+            for path, _, register in inside.rows:
+                if register is not None and register.is_tombstone and not path.startswith(SYSTEM_START):
+                    yield f"{node.name} still has the tombstone of {path}"
         if not self._scrubs:
             return
         yield from uploads_left(each[1:] for each in heads)

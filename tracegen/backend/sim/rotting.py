@@ -1,6 +1,7 @@
 """Bit rot in the database of a simulated node."""
 
 import random
+from typing import Final
 
 import apsw
 
@@ -9,6 +10,10 @@ from impl.storage.sqlite.engine import Sqlite
 from tracegen.backend.docker.agent import ROWS_MAX
 from tracegen.backend.sim.disks import SimDisks
 from tracegen.backend.sim.vfs import SimDisk
+
+LOG_HEADER_BYTES: Final = 32
+FRAME_HEADER_BYTES: Final = 24
+"""See https://sqlite.org/fileformat2.html#walformat"""
 
 
 def rot(engine: Engine, disks: SimDisk | SimDisks, seed: str, table: str) -> int:
@@ -24,6 +29,23 @@ def rot(engine: Engine, disks: SimDisk | SimDisks, seed: str, table: str) -> int
     if table != "registers":
         disk.rot_page(engine.place, page)
     return count
+
+
+def rot_log(disk: SimDisk, seed: str) -> int:
+    """Flip a bit in the log that a killed node left: in its header, or in its first frame. Returns 0 if there is none.
+
+    Rot in the last two commits looks like a power cut (docs/bit-rot.md), so a frame rots only if it is before those.
+    """
+    draw = random.Random(seed)
+    logs = [disk.open(name).content for name, content in disk.files(".db-wal") if len(content) >= LOG_HEADER_BYTES]
+    for log in logs:
+        frame_bytes = FRAME_HEADER_BYTES + int.from_bytes(log[8:12])
+        frames = range(LOG_HEADER_BYTES, len(log) - frame_bytes + 1, frame_bytes)
+        commits = sum(any(log[at + 4 : at + 8]) and log[at + 8 : at + 16] == log[16:24] for at in frames)
+        is_in_frame = commits > 2 and draw.random() < 0.5
+        at = frames[0] + draw.randrange(FRAME_HEADER_BYTES, frame_bytes) if is_in_frame else draw.randrange(12, 32)
+        log[at] ^= 1 << draw.randrange(8)
+    return len(logs)
 
 
 def _rot_files(disk: SimDisk, within: str, seed: str) -> int:

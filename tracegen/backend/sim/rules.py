@@ -12,6 +12,7 @@ from typing import Final, TypeVar
 from impl.api.s3.jobs.courier import Body, Reply
 from impl.config.rules import RuleSettings, Target
 from impl.errors import TargetUnavailable
+from tracegen.backend.sim.archive_drill import ArchiveDrill
 from tracegen.systems.amberio.drills.deliveries import STORE, WEBHOOK, DeliveriesDrill
 from tracegen.systems.amberio.drills.drill import DAY_S, Drill
 from tracegen.systems.amberio.drills.lifecycle import LifecycleDrill
@@ -23,11 +24,13 @@ DRILLS: Final[Mapping[str, type[Drill]]] = {
     "lifecycle": LifecycleDrill,
     "deliveries": DeliveriesDrill,
     "roles": RolesDrill,
+    "archive": ArchiveDrill,
 }
 _TARGETS: Final = (Target(WEBHOOK, "webhook", ("*",)), Target(STORE, "s3", ("*",)))
 SETTINGS: Final = {
     "object_lock": RuleSettings(lifecycle_every_s=0.3, lifecycle_day_s=DAY_S),
     "lifecycle": RuleSettings(lifecycle_every_s=0.1, lifecycle_day_s=DAY_S),
+    "archive": RuleSettings(lifecycle_every_s=0.5, lifecycle_day_s=DAY_S),
     "deliveries": RuleSettings(deliver_every_s=0.2, targets=_TARGETS),
 }
 LOST_SHARE: Final = 0.08

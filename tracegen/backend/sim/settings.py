@@ -36,6 +36,7 @@ from impl.protocol.placement import Site, place
 from tracegen import codes
 from tracegen.archive.shape import IMPORT_PAGE, ArchiveShape
 from tracegen.backend.sim import rules
+from tracegen.backend.sim.doors import CLUSTER_ID
 from tracegen.backend.sim.small_limits import PIECE_BYTES, SMALL_SHARE
 from tracegen.errors import HarnessError
 from tracegen.scenario import ClusterShape
@@ -96,7 +97,7 @@ def cluster_table(shape: ClusterShape) -> ClusterTable:
     """The cluster's configuration, which is the same for all runs of one shape."""
     sites = tuple(Site(name, shape.rack_of(name)) for name in shape.founders)
     wanted = Wanted("sim", sites, shape.factor, shape.min_write_replicas, shape.slots or SLOTS)
-    return ClusterTable("simulated", wanted, place(sites, shape.factor, shape.slots or SLOTS))
+    return ClusterTable(CLUSTER_ID, wanted, place(sites, shape.factor, shape.slots or SLOTS))
 
 
 def draw_limits(draw: random.Random, shape: ClusterShape) -> Limits:

@@ -13,6 +13,7 @@ ROUNDING_S: Final = 0.002
 """Traces have whole milliseconds."""
 
 _OF_INTEREST: Final = re.compile(rb'^.*"event":"(?:Propose|Collect)".*\n', re.MULTILINE)
+_DURABLE: Final = re.compile(rb'^.*"commit":.*"path":.*\n', re.MULTILINE)
 
 
 class _Line(msgspec.Struct, gc=False):
@@ -22,6 +23,14 @@ class _Line(msgspec.Struct, gc=False):
     path: str
     ballot: tuple[int, str] | None = None
     was_accepted: tuple[int, str] | None = None
+
+
+def forgotten(traces: Path, node: str) -> set[str]:
+    """The paths whose last durable step at this node was to forget them."""
+    decode = msgspec.json.Decoder(_Line).decode
+    files = sorted(traces.glob(f"{node}.*.ndjson"), key=lambda file: int(file.suffixes[-2][1:]))
+    last = {line.path: line.event for file in files for line in map(decode, _DURABLE.findall(file.read_bytes()))}
+    return {path for path, event in last.items() if event == "Collect"}
 
 
 def forgotten_early(traces: Path, grace_s: float) -> list[str]:

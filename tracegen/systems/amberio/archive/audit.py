@@ -83,7 +83,10 @@ async def _settle(shared: Shared, archive: ArchiveBehind, scenario: Scenario) ->
         wrong = await _unshipped(shared, archive)
         if not wrong:
             current = await _read_everything(shared, scenario.key_prefix)
-            wrong = compare(current, await archive.contents(), scenario.archive, keys)
+            held = await archive.contents()
+            if scenario.cluster.drill != "none":  # it judges its own buckets
+                held = {key: each for key, each in held.items() if key.startswith(keys.prefix + keys.paths)}
+            wrong = compare(current, held, scenario.archive, keys)
         if not wrong:
             return []
         if clock() > end_s:

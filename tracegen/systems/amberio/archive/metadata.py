@@ -4,5 +4,9 @@ from typing import Final
 
 GENERATION: Final = "amberio-generation"
 """The metadata key of an archived object that holds the generation of its head, in decimal."""
+CLUSTER: Final = "amberio-cluster"
+"""The metadata key that holds the id of the cluster that shipped it."""
+ETAG: Final = "amberio-etag"
+"""The metadata key that holds the ETag of its head."""
 SHIP: Final = "amberio-ship"
 """The metadata key that holds the id of the event that shipped it."""

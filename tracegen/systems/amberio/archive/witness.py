@@ -34,6 +34,7 @@ class ArchiveEvent(msgspec.Struct, frozen=True, kw_only=True):
     condition: str = ""
     condition_etag: str | None = None
     was_archived: int = 0
+    waited_ms: int = 0
     time_ms: int = 0
 
     @property
@@ -93,6 +94,8 @@ def settled_early(events: Sequence[ArchiveEvent], request_life_s: float) -> list
                 f"{each.id} settles generation {each.generation} of {each.path} after {waited_ms} ms, "
                 f"and an older request may arrive for {request_life_s:g} s"
             )
+        elif each.event == "Settle" and waited_ms + 1 < each.waited_ms:
+            lines.append(f"{each.id} claims to have waited {each.waited_ms} ms, and at most {waited_ms} have passed")
     return lines
 
 

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from tracegen.backend.face import Answer
-from tracegen.systems.amberio.drills.drill import Drill, xml
+from tracegen.systems.amberio.drills.drill import PAUSE_S, Drill, xml
 from tracegen.systems.amberio.workload.native import BLOBS
 from tracegen.systems.amberio.workload.shapes import header
 
@@ -13,6 +13,9 @@ LOCKED, BY_DEFAULT = "/locked", "/locked-by-default"
 RETENTION_MS: Final = 1200
 LATENCY_MS: Final = 1000
 """By how much a delayed ping may make a default retention start early."""
+RELEASED_MS: Final = 3500
+"""Longer than a scenario leaves the nodes without a majority of right clocks."""
+DAY_MS: Final = 86_400_000
 ATTACKS: Final = 6
 _MODES: Final = ("COMPLIANCE", "GOVERNANCE")
 _UNTIL: Final = "x-amz-object-lock-retain-until-date"
@@ -34,7 +37,8 @@ class ObjectLockDrill(Drill):
 
     async def story(self, number: int) -> None:
         """See `Drill`."""
-        await self.chance.choice((self._retain, self._retain, self._hold, self._rely_on_default))(f"k{number}")
+        stories = (self._retain, self._retain, self._hold, self._rely_on_default, self._bypass, self._outlast)
+        await self.chance.choice(stories)(f"k{number}")
 
     async def outstanding(self) -> list[str]:
         """A retention ends."""
@@ -68,13 +72,46 @@ class ObjectLockDrill(Drill):
         holding = self.ask("PUT", f"{target}&legal-hold", xml(LegalHold=xml(Status="ON")))
         held, _ = await asyncio.gather(holding, self._attack(key, version, _BYPASS))
         await self.ask("PUT", f"{target}&retention", xml(Retention=""), _BYPASS)  # must leave the hold alone
+        if (await self.ask("GET", f"{target}&retention")).status == 200:
+            self.wrong.append(f"{target} has a retention, though it never got one")
         for _ in range(ATTACKS if held.status == 200 else 0):
             if (await self._attack(key, version, _BYPASS)).status == 404:
                 self.wrong.append(f"{target} is gone in spite of its legal hold")
                 return
 
+    async def _bypass(self, key: str) -> None:
+        """Anybody may extend a retention, or set the same again. With the right, a governance retention can go."""
+        until_ms = self.now_ms() + DAY_MS
+        if not (target := await self._locked(key, "GOVERNANCE", until_ms)):
+            return
+        if (await self.ask("GET", f"{target}&legal-hold")).status == 200:
+            self.wrong.append(f"{target} has a legal hold, though it never got one")
+        for at_ms, rights in ((until_ms, {}), (until_ms + 1, {}), (until_ms, _BYPASS)):
+            retention = xml(Retention=xml(Mode="GOVERNANCE", RetainUntilDate=_iso(at_ms)))
+            if (await self.ask("PUT", f"{target}&retention", retention, rights)).status == 403:
+                self.wrong.append(f"{target} cannot be retained until {at_ms - until_ms} ms later, with {rights}")
+        if (await self.ask("DELETE", target, "", _BYPASS)).status == 403:
+            self.wrong.append(f"{target} cannot be deleted with the right to bypass its retention")
+
+    async def _outlast(self, key: str) -> None:
+        """Once a retention is over, it can be removed, even while a minority of the nodes is down."""
+        if not (target := await self._locked(key, "COMPLIANCE", self.now_ms() + RETENTION_MS // 4)):
+            return
+        end_ms = self.now_ms() + RELEASED_MS
+        while self.now_ms() < end_ms:
+            if (await self.ask("PUT", f"{target}&retention", xml(Retention=""))).status == 200:
+                return
+            await asyncio.sleep(PAUSE_S)
+        self.wrong.append(f"the retention of {target} is long over, and cannot be removed")
+
+    async def _locked(self, key: str, mode: str, until_ms: int) -> str:
+        """The target of a new version with this retention; "" if the write fails."""
+        lock = {"x-amz-object-lock-mode": mode, _UNTIL: _iso(until_ms)}
+        version = _version(await self.ask("PUT", f"{LOCKED}/{key}", key, lock))
+        return f"{LOCKED}/{key}?versionId={version}" if version else ""
+
     async def _rely_on_default(self, key: str) -> None:
-        least = _iso(self.now_ms() + 86_400_000 - LATENCY_MS)
+        least = _iso(self.now_ms() + DAY_MS - LATENCY_MS)
         await self.ask("PUT", f"{BY_DEFAULT}/{key}", key)
         found = await self.ask("HEAD", f"{BY_DEFAULT}/{key}")
         if found.status == 200 and (until := header(found, _UNTIL.encode()) or "") < least:

@@ -3,8 +3,11 @@
 They follow the scenario's `changes`, each request at a node chosen by chance:
 
     add n4 n5, remove n1    one change; also `replace n1 n4`, `dead n2`, `weight n1 3`, `factor 5`
+    factor 3 3              with a write quorum
+    refuse factor 1         a change that no node may confirm
     add n4 & remove n1      several changes at the same instant, each by an operator of its own
     auto 0.5                nodes that are down for so many seconds are declared dead
+    limit 20000             bytes a second for each receiver
     pause, resume           each a step of its own
     settle                  wait until all slots have moved
     removed n2              wait until it is
@@ -30,6 +33,7 @@ from tracegen.systems.amberio.node_config import OPERATOR_TOKEN, REQUEST_S
 
 AGAIN_S: Final = 0.1
 PATIENCE_S: Final = 60.0
+REFUSALS: Final = 2
 THINK_S_MAX: Final = 7.0
 MEMBERSHIP: Final = "/_admin/v1/membership"
 
@@ -51,7 +55,8 @@ class Operators(ABC):
         self.chance = random.Random(f"{seed}/members")
         self.late: list[str] = []
         self.least_write_quorum = shape.min_write_replicas
-        self._step = ""
+        self.problems: list[str] = []
+        self._steps_left = [step.strip() for step in shape.changes.split(";")]
         self._is_over = False
         self._script: asyncio.Task[None]
 
@@ -83,11 +88,16 @@ class Operators(ABC):
                 await asyncio.sleep(float(seconds))
             case ["auto", seconds]:
                 await self._insist("pace", {"dead_after_s": float(seconds)})
+            case ["limit", bytes_per_s]:
+                await self._insist("pace", {"bytes_per_s": int(bytes_per_s)})
             case ["pause" | "resume" as which]:
                 await self._insist("pace", {"is_paused": which == "pause"})
             case ["removed", node]:
                 while node in await self.present() and not self._is_over:  # noqa: ASYNC110 # as above
                     await asyncio.sleep(AGAIN_S)
+            case ["refuse", *change]:
+                if any([await self.send("members", self._parsed(" ".join(change))) for _ in range(REFUSALS)]):
+                    self.problems.append(f"`{' '.join(change)}` was confirmed")
             case _:
                 await asyncio.gather(*(self._insist("members", self._parsed(each)) for each in step.split("&")))
 
@@ -97,8 +107,8 @@ class Operators(ABC):
 
     async def end(self) -> list[str]:
         """Stop it, once all faults are healed, and add all nodes. Returns one line for each finding."""
-        if not self._script.done() and self._step.startswith(("settle", "removed")):
-            self.late = [f"the load ended during `{self._step}`: {'; '.join(await self.unsettled())}"]
+        if any(step.startswith(("settle", "removed")) for step in self._steps_left):
+            self.late = [f"the load ended during `{self._steps_left[0]}`: {'; '.join(await self.unsettled())}"]
         self._is_over, shape = True, self.shape
         everybody = [self._added(node) for node in shape.node_ids]
         in_the_end = {"nodes": everybody, "factor": shape.factor, "write_quorum": shape.min_write_replicas}
@@ -114,13 +124,12 @@ class Operators(ABC):
         except TimeoutError:
             lines = await self.unfinished() or ["the membership cannot be changed"]
             return [f"after {self.patience_s:g} s of rest, {'; '.join(lines[:6])}"]
-        return []
+        return self.problems
 
     async def _follow(self) -> None:
-        for step in self.shape.changes.split(";"):
-            if not self._is_over:
-                self._step = step.strip()
-                await self.run(self._step)
+        while self._steps_left and not self._is_over:
+            await self.run(self._steps_left[0])
+            del self._steps_left[0]
 
     async def _improvise(self) -> None:
         while not self._is_over:
@@ -138,7 +147,7 @@ class Operators(ABC):
 
     def _parsed(self, step: str) -> Request:
         nodes: list[Request] = []
-        factor = None
+        replication: Request = {}
         for clause in step.split(","):
             match clause.split():
                 case ["add", *names]:
@@ -151,11 +160,13 @@ class Operators(ABC):
                     nodes.append({"node": name, "state": "dead"})
                 case ["weight", name, weight]:
                     nodes.append({"node": name, "weight": float(weight)})
-                case ["factor", number]:
-                    factor = int(number)
+                case ["factor", factor]:
+                    replication = {"factor": int(factor)}
+                case ["factor", factor, quorum]:
+                    replication = {"factor": int(factor), "write_quorum": int(quorum)}
                 case _:
                     raise HarnessError(f"cluster.changes: {clause.strip()!r} is no step; see {__name__}")
-        return {"nodes": nodes, "factor": factor}
+        return {"nodes": nodes, **replication}
 
     async def _insist(self, topic: Topic, request: Request) -> None:
         while not await self._ask(topic, request) and not self._is_over:

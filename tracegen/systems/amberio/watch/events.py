@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Sequence
 from functools import reduce
 from operator import or_
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 import msgspec
 import xxhash
@@ -33,6 +33,7 @@ class Line(msgspec.Struct, tag_field="event", gc=False, kw_only=True):
 
 class Start(Line, tag=True, gc=False, kw_only=True):
     nodes: tuple[str, ...]
+    schema: Literal[1] = 1
 
 
 class Stop(Line, tag=True, gc=False, kw_only=True):

@@ -19,6 +19,7 @@ from tracegen.backend.face import Answer, Connection
 from tracegen.errors import Lost, NotSent
 from tracegen.history import Operation
 from tracegen.systems.amberio.workload.client import Shared
+from tracegen.systems.amberio.workload.native import BLOBS
 from tracegen.systems.amberio.workload.settings_model import DOCUMENTS, lost_setting
 from tracegen.systems.amberio.workload.shapes import bare, header
 from tracegen.systems.amberio.workload.uploads_model import UploadsModel
@@ -191,6 +192,7 @@ async def _in_s3(shared: Shared, one: Connection, other: Connection) -> AsyncIte
         _list_on_after_a_deleted_key(shared, one, bucket),
         _tag_beside_a_write(shared, one, other, bucket),
         _delete_a_bucket_of_markers(shared, one, f"{bucket}-markers"),
+        _delete_over_native_versions(shared, one, f"{bucket}-late"),
         _reuse_write_ids(shared, one, other),
     )
     for exchange in exchanges:
@@ -289,6 +291,19 @@ async def _list_on_after_a_deleted_key(shared: Shared, one: Connection, bucket: 
         keys = re.findall(rb"<Key>(.*?)</Key>", listed.body)
         if keys != [b"gone/next"]:
             yield f"the list with {query} is {listed.status} with the keys {keys}, not only gone/next"
+
+
+async def _delete_over_native_versions(shared: Shared, one: Connection, bucket: str) -> AsyncIterator[str]:
+    """Without versioning, a delete leaves nothing; but it hides versions that are older than the bucket by a marker."""
+    await _ask(shared, one, "PUT", f"{BLOBS}{bucket}/versioned?versioned=true", (), b"kept")
+    await _ask(shared, one, "PUT", bucket, (), b"")
+    for key in ("plain", "versioned"):
+        await _ask(shared, one, "PUT", f"{bucket}/{key}", (), b"null")
+        await _ask(shared, one, "DELETE", f"{bucket}/{key}")
+    listed = await _ask(shared, one, "GET", f"{bucket}?versions")
+    left = re.findall(rb"<(Version|DeleteMarker)><Key>(.*?)</Key>", listed.body)
+    if left != [(b"DeleteMarker", b"versioned"), (b"Version", b"versioned")]:
+        yield f"deletes without versioning have left {left}"
 
 
 async def _tag_beside_a_write(shared: Shared, one: Connection, other: Connection, bucket: str) -> AsyncIterator[str]:

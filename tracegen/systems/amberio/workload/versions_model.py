@@ -75,7 +75,7 @@ class VersionsModel:
         for each in lists:
             if wrong := await self._list(*each):
                 return wrong
-        return ""
+        return await self._list(_VERSIONS, busy, "", 2, is_deleting=True)
 
     async def _put(self, key: str) -> str:
         return await self._add(key, "PUT", self._chance.randbytes(4).hex().encode())
@@ -111,8 +111,13 @@ class VersionsModel:
         found = None if answer.status == 404 else answer.body
         return "" if found == self._current(key) else f"the current version is {found!r}, not {self._current(key)!r}"
 
-    async def _list(self, listing: _Listing, prefix: str, start: str, page_size: int) -> str:
-        """Go through all pages. Like the paginators of SDKs, each request repeats the parameters of the first."""
+    async def _list(
+        self, listing: _Listing, prefix: str, start: str, page_size: int, *, is_deleting: bool = False
+    ) -> str:
+        """Go through all pages. Like the paginators of SDKs, each request repeats the parameters of the first.
+
+        A client that `is_deleting` deletes each page before it asks for the next, whose marker is then gone.
+        """
         expected = self._entries(listing, [key for key in KEYS if key.startswith(prefix) and key > start])
         first = {"prefix": prefix, listing.start: start, "max-keys": str(page_size)}
         following: dict[str, str] = {}
@@ -124,6 +129,8 @@ class VersionsModel:
                 return f"the list with {listing.query}&{query} is answered with {answer.status}"
             page = ElementTree.fromstring(answer.body)
             found += _entries_in(page)
+            for _, key, version in _entries_in(page) if is_deleting else ():
+                await self._ask("DELETE", f"{self._bucket}/{key}?versionId={version}", (), None)
             if page.findtext("{*}IsTruncated") != "true":
                 break
             following = {name: page.findtext("{*}" + element, "") for name, element in listing.following.items()}
