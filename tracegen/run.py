@@ -52,7 +52,7 @@ from tracegen.writing import to_toml
 
 ACCUSATIONS_MAX: Final = 20
 TICK_S: Final = 0.5
-_EXPECTED_MESSAGES: Final = {"disk_error": ("the disk failed", "<Code>InternalError</Code>")}
+_DISK_FAILED: Final = ("the disk failed", "<Code>InternalError</Code>")
 LOAD_GRACE_S: Final = 60.0  # for operations in progress when the load ends; clients have time-outs
 FOREVER_US: Final = 1 << 62
 
@@ -311,7 +311,9 @@ class _Run:
 
     def _expected_messages(self) -> list[str]:
         """Messages outside the API that nodes may answer because of the injected faults."""
-        return [message for fault in self._scenario.faults for message in _EXPECTED_MESSAGES.get(fault.nemesis, ())]
+        nemeses = {fault.nemesis for fault in self._scenario.faults}
+        is_import_refused = "archive_refuse" in nemeses and self._scenario.archive.holds
+        return [*(_DISK_FAILED if "disk_error" in nemeses else ()), *(["ArchiveRefused"] if is_import_refused else ())]
 
     async def _load(self) -> None:
         duration_s = self._scenario.duration_s

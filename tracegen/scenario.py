@@ -76,7 +76,7 @@ class ClusterShape:
 
     - `heal_every_s`: the pause between a node's searches for heads that it has missed; 0: it never searches.
     - `disks_per_node`: if a node has several disks, a disk fault affects only one of them.
-    - `engine`: the nodes' `storage.engine`. With "memory", each kill loses a disk; not in the simulator.
+    - `engine`: the nodes' `storage.engine`. With "memory", each kill loses a disk, and parts are not looked for.
     - `parts_grace_s`: how long no head must have named a part before it is collected; 0: the server's default.
     - `slots`: the number of slots; 0: the backend's default. Paths of one slot share identical parts.
     - `tombstone_grace_s`: the least age at which tombstones are collected, which also sets how often a node looks for

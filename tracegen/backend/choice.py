@@ -50,8 +50,6 @@ def _lacking(backend: str, scenario: Scenario) -> list[str]:
         faults.append("access keys")
     if scenario.cluster.drill == "catalog" and backend == "docker":
         faults.append("the Iceberg catalog")  # the image has no extras
-    if scenario.cluster.engine == "memory" and backend == "sim":
-        faults.append("the engine memory")  # the simulator's checks look for data on disks
     simulated = {
         "small limits": scenario.cluster.limits == "small",
         "a rotten log": any(fault.table == "log" for fault in scenario.faults),

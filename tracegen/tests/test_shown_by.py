@@ -61,6 +61,7 @@ SHOWN_BY: Final = {
     "lease-renewal-not-noted": "leases-renewed",
     "ledger-counts-nodes-as-racks": "members-with-damaged-copies",
     "ledger-counts-old-rows": "members-with-damaged-copies",
+    "ledger-counts-rotten-shards": "stripes-counted",
     "ledger-skips-older-versions": "members-with-damaged-copies",
     "lifecycle-by-own-clock": "lifecycle-beside-writes",
     "lifecycle-counts-the-current": "lifecycle-beside-writes",

@@ -7,12 +7,15 @@ import asyncio
 import hashlib
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from impl.model import INLINE_BODY_BYTES_MAX
 from tracegen.archive.face import Existing
 from tracegen.archive.shape import KEY_PREFIX
 from tracegen.backend.sim.doors import CLUSTER_ID
 from tracegen.systems.amberio.archive import metadata
 from tracegen.systems.amberio.drills.drill import DAY_S, Drill, xml
+from tracegen.systems.amberio.workload.existing import STATE
 from tracegen.systems.amberio.workload.native import BLOBS
 
 if TYPE_CHECKING:
@@ -24,12 +27,12 @@ LEFT_OVER: Final = (1, 5)
 """The generations of objects that an earlier cluster of the same name has left in the archive."""
 EVICTED_S: Final = 4.0
 """Time enough to ship a head, settle it, and evict its parts."""
-SET_ASIDE_S: Final = 1.5
+SHIPPED_S: Final = 1.5
 _NEXT_CENTURY: Final = xml(Retention=xml(Mode="GOVERNANCE", RetainUntilDate="2100-01-01T00:00:00Z"))
 
 
 class ArchiveDrill(Drill):
-    """A rule transitions what is below `cold/`. The archive's limit must be so high that nothing else is evicted."""
+    """A rule transitions what is below `cold/`. The archive's limit must be high, and its faults absent."""
 
     _cluster: "SimCluster"
 
@@ -56,8 +59,7 @@ class ArchiveDrill(Drill):
             self._cold.append(target)
         if number < len(LEFT_OVER) and await self._put(target := f"{BUCKET}/left/{LEFT_OVER[number]}"):
             self._overwritten.append(target)
-        if number == 0:
-            await self._have_refused(f"{BUCKET}/refused")
+        await (self._have_refused, self._label, self._index)[number](f"{BUCKET}/object-{number}")
         await self._lock_the_null_version(f"/locked-later-{number}")
 
     async def outstanding(self) -> list[str]:
@@ -88,12 +90,36 @@ class ArchiveDrill(Drill):
         assert self._cluster.archive is not None
         self._cluster.archive.refused_keys.add(_key(target))
         if await self._put(target):
-            await asyncio.sleep(SET_ASIDE_S)
+            await asyncio.sleep(SHIPPED_S)
             self.wrong += (
                 f"{node} has not set {target} aside" for node in self._cluster.nodes if not self._refusals(node)
             )
             self._overwritten.append(target)
         self._cluster.archive.refused_keys.clear()
+
+    async def _label(self, target: str) -> None:
+        """Whoever reads the archive directly finds an object's type, headers and metadata there."""
+        assert self._cluster.archive is not None
+        headers = {"cache-control": "no-cache", "expires": "Thu, 01 Jan 2099 00:00:00 GMT"}
+        sent = {**headers, "content-type": "text/html", "x-amz-meta-colour": "amber", "x-amz-tagging": "a=b"}
+        if (await self.ask("PUT", target, "labelled", sent)).status == 200:
+            await asyncio.sleep(SHIPPED_S)
+            about, _ = self._cluster.archive.objects()[_key(target)]
+            found = about.content_type, about.headers, about.metadata.get("colour"), about.metadata.get(metadata.TAGS)
+            if found != ("text/html", headers, "amber", "a=b"):
+                self.wrong.append(f"{target} was written with {sent}, and is archived as {about}")
+
+    async def _index(self, target: str) -> None:
+        """A node's index says what is archived, and which parts are on its disks."""
+        if await self._put(target):
+            await asyncio.sleep(SHIPPED_S)
+            answer = await self.ask("GET", f"{STATE}/index?prefix={target.removeprefix('/')}")
+            items = msgspec.json.decode(answer.body)["items"]
+            found = [
+                (item["target"], item["is_archived"], [part["is_here"] for part in item["ranges"]]) for item in items
+            ]
+            if found != [(_key(target), True, [True])]:
+                self.wrong.append(f"{target} is archived, and on all disks, but the index has {items}")
 
     def _refusals(self, node: str) -> list[str]:
         inside = self._cluster.sim_node(node).inside()

@@ -17,7 +17,7 @@ from impl.cluster.secret import Secret
 from impl.config.settings import NodeSettings
 from impl.model import INLINE_BODY_BYTES_MAX
 from impl.storage.engine import Engine
-from impl.storage.engines import Opening, open_engine
+from impl.storage.engines import ENGINES, Opening, open_engine
 from impl.storage.memory import Budget
 from tracegen.archive.face import Existing
 from tracegen.archive.shape import KEY_PREFIX, NO_ARCHIVE, ArchiveShape
@@ -192,9 +192,10 @@ class SimCluster:
         return SimDisks(disks, random.Random(f"{seed}/bad-disk/{name}"))
 
     def _databases_of(self, node: NodeSettings) -> list[Callable[[], Engine]]:
-        """What opens the engine of each disk of a node."""
+        """What opens the engine of each disk of a node, unless it leaves nothing there."""
         disk, name = self._disks[node.node_id], self._settings.storage.engine
-        return [partial(open_engine, name, each.path, Opening(disk.at(each.path), Budget(0))) for each in node.disks]
+        durable = node.disks if ENGINES[name].is_durable else ()
+        return [partial(open_engine, name, each.path, Opening(disk.at(each.path), Budget(0))) for each in durable]
 
     def _numbered(self, node: str) -> dict[int, SimDisk]:
         """The disks of a node, by the numbers that the node gives them."""
@@ -233,7 +234,7 @@ class SimCluster:
         if is_encrypted:
             if any(disk.is_durable(hashlib.sha256(body).hexdigest()) for disk in self._disks.values()):
                 self._problems.append(f"the write of {target} is said to be encrypted, but a disk has its plaintext")
-        elif len(body) > INLINE_BODY_BYTES_MAX:
+        elif len(body) > INLINE_BODY_BYTES_MAX and self._settings.storage.engine != "memory":
             had_part = self._bucket.had_part if self._bucket is not None else lambda _: False
             quorum = self.operators.least_write_quorum
             self._problems += unstored(self._disks, target, body, quorum, had_part, is_grace_short=self._is_grace_short)

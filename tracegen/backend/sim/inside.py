@@ -123,7 +123,9 @@ class Inside:
         for store in self._all:
             digests = {slot: digest for slot, digest in store.digests._digests.items() if digest}
             yield Copy(f"slot digests of disk {store.disk}", digests, counted(store.engine.accepted()))
-            yield Copy(f"floors of disk {store.disk}", store._floors, store.engine.state().floors)
+            state = store.engine.state()
+            yield Copy(f"floors of disk {store.disk}", store._floors, state.floors)
+            yield Copy(f"slots that disk {store.disk} is behind in", set(store.behind), set(state.behind))
         for path, _, register in self.rows:
             if (cached := self.cached(path)) is not None:
                 yield Copy(f"register of {path}", cached, register)

@@ -4,7 +4,7 @@ Clients go on while the ledger counts, so the disks are read before and after it
 same both times are judged. The ledger may miss a copy, as that of a node that does not answer. It must not count one
 that is old or damaged, leave out an object, or promise that more may be lost than its copies allow.
 
-Shards are not looked at, and no part may be evicted.
+No part may be evicted.
 """
 
 import asyncio
@@ -12,11 +12,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from impl.errors import AmberioError
-from impl.model import NO_BALLOT, UPLOAD_PARTS_START, Ballot, ReplicaSet, slot_of
+from impl.model import NO_BALLOT, UPLOAD_PARTS_START, Ballot, PartRef, ReplicaSet, slot_of
 from impl.node.moving.ledger import IN_FLIGHT_S, Entry, Ledger, Survives
 from tracegen.backend.sim.audit import digests_in
 from tracegen.backend.sim.node import SimNode
+from tracegen.backend.sim.stripes import intact_shards, shape_of_stripe
 from tracegen.backend.sim.vfs import is_intact
+from tracegen.codes import Copy
 from tracegen.scenario import ClusterShape
 
 
@@ -37,18 +39,21 @@ async def audit_ledger(at: SimNode, nodes: Sequence[SimNode], shape: ClusterShap
     if (inside := at.inside()) is None:
         return None
     moves, before = inside.running.moves, _on_disks(nodes)
-    membership = moves.epochs.current
+    membership, shards = moves.epochs.current, _shards(nodes)
     entries = await at.run(_count(moves.ledger, len(membership.groups)))
     if entries is None or moves.epochs.current is not membership:
         return None
     problems: list[str] = []
+    shards_after = _shards(nodes)
     for path, copies in _on_disks(nodes).items():
         group = membership.groups[slot_of(path, len(membership.groups))]
         if copies == before.get(path):
             problems += _false_copies(path, entries.get(path), copies, group)
     for path, entry in entries.items():
         promised, racks = moves.ledger.survives(entry), set(map(shape.rack_of, entry.verified))
-        if entry.verified and promised != (true := Survives(len(entry.verified) - 1, len(racks) - 1)):
+        if entry.shards is not None:
+            problems += _false_shards(entry, shards[path]) if shards.get(path) == shards_after.get(path, ()) else ()
+        elif entry.verified and promised != (true := Survives(len(entry.verified) - 1, len(racks) - 1)):
             problems.append(f"the ledger has {promised} for {path}, and its copies give {true}")
     return problems
 
@@ -68,7 +73,8 @@ async def missing_copies(nodes: Sequence[SimNode], groups: Sequence[ReplicaSet])
 
 async def _count(ledger: Ledger, slots: int) -> dict[str, Entry] | None:
     try:
-        return {entry.path: entry async for entries, _ in ledger.pages(range(slots), mends=False) for entry in entries}
+        pages = ledger.pages(range(slots), with_shards=True, mends=False)
+        return {entry.path: entry async for entries, _ in pages for entry in entries}
     except AmberioError:
         return None
 
@@ -84,6 +90,20 @@ def _false_copies(path: str, entry: Entry | None, copies: _Copies, group: Replic
             yield f"the ledger counts a copy of {path} on {node}, which lacks its latest write"
         elif not current[node].is_whole:
             yield f"the ledger counts a copy of {path} on {node}, where a part is missing or damaged"
+
+
+def _false_shards(entry: Entry, stripes: Mapping[PartRef, Sequence[Copy]]) -> Iterator[str]:
+    assert entry.shards is not None
+    for stripe, held in stripes.items():
+        if entry.shards.verified > len({index for _, index in held}):
+            yield f"the ledger counts {entry.shards.verified} shards of {entry.path}, and the intact ones are {held}"
+        elif (losses := entry.shards.survives.nodes) >= 0 and not shape_of_stripe(stripe).survives(held, losses):
+            yield f"the ledger says that {entry.path} survives {losses} lost nodes, and its intact shards are {held}"
+
+
+def _shards(nodes: Sequence[SimNode]) -> dict[str, dict[PartRef, list[Copy]]]:
+    """The intact shards of the stripes of each path."""
+    return intact_shards({node.name: node.disk for node in nodes}, filter(None, (node.inside() for node in nodes)))
 
 
 def _is_chosen(copy: _Copy, held: _Copies, group: ReplicaSet) -> bool:

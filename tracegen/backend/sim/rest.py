@@ -41,7 +41,7 @@ class Rest:
         self._nodes = nodes
         self._shape = shape
         self._archive = archive
-        self._scrubs = shape.heal_every_s > 0 and 0 < shape.parts_grace_s <= SOON_S
+        self._scrubs = shape.heal_every_s > 0 and 0 < shape.parts_grace_s <= SOON_S and shape.engine != "memory"
         self._heals = shape.heal_every_s > 0
         self._settles = archive.is_there and archive.request_life_s <= SOON_S
         self._forgets = self._heals and 0 < shape.tombstone_grace_s <= SOON_S and self._settles == archive.is_there

@@ -46,7 +46,7 @@ def is_durable(disks: Disks, digest: str, *, may_be_collected: bool) -> bool:
                 copies[found[0]].append((node, found[1]))
     lost = sum(disk.is_replaced for disk in disks.values())
     for stripe, held in copies.items():
-        code = _shape(stripe)
+        code = shape_of_stripe(stripe)
         if code.survives(held, 0 if may_be_collected else min(code.tolerance, 1)):
             return True
         if lost and len(held) + lost * -(-code.width // len(disks)) > code.k:
@@ -60,7 +60,7 @@ def after_deletion(disks: Disks, insides: Iterable[Inside], node: str, file: str
         return
     (slot, stripe), index = found
     left = [at for _, at in _copies(disks, f"/{slot}/shards/{shard.stripe_name(stripe)}.").get((slot, stripe), ())]
-    if _shape(stripe).is_decodable([*left, index]) and not _shape(stripe).is_decodable(left):
+    if shape_of_stripe(stripe).is_decodable([*left, index]) and not shape_of_stripe(stripe).is_decodable(left):
         for path in _named(insides).get((slot, stripe), ())[:1]:
             yield f"{node} has deleted the shard {index} of {stripe.digest[:12]}, without which {path} cannot be read"
 
@@ -79,7 +79,7 @@ def at_rest(disks: Disks, insides: Sequence[Inside], shape: ClusterShape, codes:
     """What keeps the stripes from being as they should. `codes` has each node's; a slot's first replica decides."""
     named, copies = _named(insides), _copies(disks, "/shards/")
     for (slot, stripe), paths in named.items():
-        held, code = copies.get((slot, stripe), []), _shape(stripe)
+        held, code = copies.get((slot, stripe), []), shape_of_stripe(stripe)
         racks = Counter(shape.rack_of(node) for node, _ in held)
         if not code.is_whole(held, shape.nodes):
             yield f"the stripe {stripe.digest[:12]} of {paths[0]} is not whole: its shards are {held}"
@@ -88,7 +88,7 @@ def at_rest(disks: Disks, insides: Sequence[Inside], shape: ClusterShape, codes:
         ):
             yield f"the stripe {stripe.digest[:12]} of {paths[0]} is not spread over the racks: its shards are {held}"
     uploading = {ref for inside in insides for _, _, ref in _refs(inside, of_uploads=True)}
-    decodable = {stripe for (_, stripe), held in copies.items() if _shape(stripe).survives(held, 0)}
+    decodable = {stripe for (_, stripe), held in copies.items() if shape_of_stripe(stripe).survives(held, 0)}
     for digest in sorted(ref.digest for ref in uploading if ref.code is not None and ref not in decodable):
         yield f"an unfinished upload names the stripe {digest[:12]}, which cannot be read"
     for node, disk in disks.items():
@@ -104,11 +104,26 @@ def at_rest(disks: Disks, insides: Sequence[Inside], shape: ClusterShape, codes:
         wanted = shape_of(codes[group.preferred])
         if wanted == Shape(1, 0, len(group.nodes) - 1) or path.startswith(SYSTEM_START):
             wanted = None
-        if (ref.code and _shape(ref)) != wanted:
+        if (ref.code and shape_of_stripe(ref)) != wanted:
             yield f"{path} still has the part {ref.digest[:12]} as {ref.code or 'copies'}"
 
 
-def _shape(stripe: PartRef) -> Shape:
+def intact_shards(disks: Disks, insides: Iterable[Inside]) -> dict[str, dict[PartRef, list[Copy]]]:
+    """The shards that have the right bytes, by path and stripe."""
+    intact: dict[Named, list[Copy]] = defaultdict(list)
+    for node, disk in disks.items():
+        for file, content in disk.files("/shards/"):
+            if (found := shard_in(file)) and is_intact(PurePath(file).name, content):
+                intact[found[0]].append((node, found[1]))
+    of_paths: dict[str, dict[PartRef, list[Copy]]] = defaultdict(dict)
+    for named, paths in _named(insides).items():
+        for path in paths:
+            of_paths[path][named[1]] = intact[named]
+    return of_paths
+
+
+def shape_of_stripe(stripe: PartRef) -> Shape:
+    """Its code, in the harness's own terms."""
     code = shard.code_of(stripe)
     return Shape(code.k, code.local, code.m)
 
