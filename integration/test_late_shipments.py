@@ -11,9 +11,10 @@ import pytest
 
 from tracegen.archive.shape import ArchiveShape
 from tracegen.backend.sim.session import simulate
+from tracegen.fault_spec import FaultSpec
 from tracegen.operations import Listed
 from tracegen.places import RunPlaces
-from tracegen.scenario import ClusterShape, FaultSpec, Scenario, Workload
+from tracegen.scenario import ClusterShape, Scenario, Workload
 from tracegen.systems.amberio.watch import register
 
 KEYS = ("a", "b", "c", "d", "e", "f")

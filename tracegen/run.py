@@ -11,6 +11,7 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from itertools import islice
 from typing import Final, Protocol
 
 import msgspec
@@ -34,8 +35,8 @@ from tracegen.systems.amberio.convergence import Held, await_convergence
 from tracegen.systems.amberio.discarded import discarded
 from tracegen.systems.amberio.drills.drill import Drill
 from tracegen.systems.amberio.drills.operators import Operators, RemoteOperators
+from tracegen.systems.amberio.forgetting import forgotten_early, recorded_in_vain
 from tracegen.systems.amberio.probes import coordinator_of
-from tracegen.systems.amberio.tombstone_ages import forgotten_early
 from tracegen.systems.amberio.workload.alive import await_answers, write_everywhere
 from tracegen.systems.amberio.workload.api import api_of
 from tracegen.systems.amberio.workload.client import Client, Shared
@@ -113,7 +114,7 @@ async def carry_out(
         recorder.close()
     run.look_for_discarded_disks(places)
     if inspected is not None:
-        run.check_tombstone_ages(places)
+        run.check_forgetting(places)
     if places.archive_changes.is_file():
         run.check_archive_writes(places)
     report = run.report(places, backend, mutants)
@@ -245,7 +246,9 @@ class _Run:
     def look_for_discarded_disks(self, places: RunPlaces) -> None:
         self._problems += discarded(places.traces, self.injections, self._scenario.cluster.engine)
 
-    def check_tombstone_ages(self, places: RunPlaces) -> None:
+    def check_forgetting(self, places: RunPlaces) -> None:
+        if self._scenario.archive.is_there and self._scenario.cluster.tombstone_grace_s:
+            self._problems += islice(recorded_in_vain(places.traces), ACCUSATIONS_MAX)
         if self._clocks_are_right:
             self._problems += forgotten_early(places.traces, self._scenario.cluster.tombstone_grace_s)[:ACCUSATIONS_MAX]
 

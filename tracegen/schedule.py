@@ -8,7 +8,8 @@ import random
 from dataclasses import dataclass
 from typing import Final
 
-from tracegen.scenario import FaultSpec, Scenario
+from tracegen.fault_spec import FaultSpec
+from tracegen.scenario import Scenario
 
 OF_LINKS: Final = ("partition", "one_way", "flap", "delay", "drop", "mangle", "half_open", "loss")
 """The nemeses that break links; the others break nodes."""

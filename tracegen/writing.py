@@ -9,8 +9,9 @@ from dataclasses import fields
 from typing import Final
 
 from tracegen.archive.shape import ArchiveShape, ModeRule
+from tracegen.fault_spec import NEMESES, ONLY_FOR, FaultSpec
 from tracegen.operations import LISTS, Listed
-from tracegen.scenario import NEMESES, OF_LISTED, ONLY_FOR, ClusterShape, FaultSpec, Scenario, SizeRange, Workload
+from tracegen.scenario import OF_LISTED, ClusterShape, Scenario, SizeRange, Workload
 
 _ALWAYS: Final = frozenset({"nemesis", "at_s", "for_s", "target", "client", "node", "kind", "key"})
 

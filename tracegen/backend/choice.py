@@ -6,10 +6,11 @@ from typing import Final
 
 from tracegen.backend.face import Cluster
 from tracegen.errors import HarnessError
+from tracegen.fault_spec import CONTAINER_NEMESES, MACHINE_NEMESES
 from tracegen.places import RunPlaces
 from tracegen.report import RunReport
 from tracegen.run import carry_out
-from tracegen.scenario import CONTAINER_NEMESES, MACHINE_NEMESES, Scenario
+from tracegen.scenario import Scenario
 from tracegen.systems.amberio.process_cluster import ProcessCluster
 
 BACKENDS: Final = ("process", "docker", "sim")
@@ -20,7 +21,7 @@ CANNOT: Final[Mapping[str, frozenset[str]]] = {
     "sim": frozenset(CONTAINER_NEMESES),
 }
 """The nemeses that each backend lacks."""
-_LOOKING_STEPS: Final = ("emptied", "only", "weigh slots", "note parts", "audit ledger", "find copies")
+_LOOKING_STEPS: Final = ("emptied", "only", "weigh slots", "note parts", "audit", "find copies")
 WHAT: Final = {"process": "real processes", "docker": "containers", "sim": "simulated nodes"}
 
 

@@ -57,7 +57,7 @@ def crash_command(
 
 async def _test(seeds: tuple[int, ...], mutant: str | None, only: str | None) -> "list[Outcome]":
     from impl.storage.engines import ENGINES
-    from tracegen.backend.sim.node import quiet_logs
+    from tracegen.backend.sim.logs import quiet_logs
     from tracegen.crash.run import try_seed
 
     durable = [name for name, kind in ENGINES.items() if kind.is_durable]

@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from tracegen.backend.sim.node import quiet_logs
+from tracegen.backend.sim.logs import quiet_logs
 from tracegen.crash.check import faults
 from tracegen.crash.recorder import Operation
 from tracegen.crash.states import Crash, crashes, describe

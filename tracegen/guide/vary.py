@@ -9,8 +9,9 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
+from tracegen.fault_spec import ARCHIVE_NEMESES, FaultSpec
 from tracegen.operations import KINDS_OF
-from tracegen.scenario import ARCHIVE_NEMESES, ClusterShape, FaultSpec, Scenario
+from tracegen.scenario import ClusterShape, Scenario
 from tracegen.swarm.draw import OF_LINKS, OF_NODES, draw_fault, may_both_be
 from tracegen.swarm.draw_archive import draw_archive_fault
 

@@ -7,7 +7,7 @@ from typing import Final, Protocol
 
 from tracegen.backend.face import Cluster, Crossing
 from tracegen.errors import StruckAgain
-from tracegen.scenario import FaultSpec
+from tracegen.fault_spec import FaultSpec
 from tracegen.schedule import Link
 
 PATIENCE_S: Final = 0.3  # the time-out for a request over a stalled link

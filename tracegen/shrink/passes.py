@@ -10,8 +10,9 @@ from dataclasses import replace
 from typing import Final
 
 from tracegen.archive.shape import NO_ARCHIVE, ArchiveShape
+from tracegen.fault_spec import ARCHIVE_NEMESES, LOSES_COPIES, FaultSpec
 from tracegen.operations import WITH_BODY, Listed
-from tracegen.scenario import ARCHIVE_NEMESES, LOSES_COPIES, ClusterShape, FaultSpec, Scenario
+from tracegen.scenario import ClusterShape, Scenario
 from tracegen.schedule import OF_LINKS
 from tracegen.shrink.attempts import Attempts
 from tracegen.shrink.ddmin import ddmin

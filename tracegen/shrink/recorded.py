@@ -14,13 +14,14 @@ import typer
 
 from tracegen import scenario as scenarios
 from tracegen.errors import HarnessError
+from tracegen.fault_spec import FaultSpec
 from tracegen.history import Operation
 from tracegen.mutants import catalogue
 from tracegen.nemesis.inject import Injection
 from tracegen.operations import CONDITION_OF, RETRIES_MAX, Listed
 from tracegen.places import RunPlaces
 from tracegen.report import RunReport
-from tracegen.scenario import FaultSpec, Scenario, Workload
+from tracegen.scenario import Scenario, Workload
 from tracegen.schedule import PlannedFault, plan
 from tracegen.systems.amberio.workload.alive import CLIENTS
 from tracegen.systems.amberio.workload.existing import BEFORE

@@ -5,7 +5,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final
 
-from tracegen.scenario import ARCHIVE_NEMESES, LOSES_COPIES, NODES_FOR, FaultSpec, Scenario
+from tracegen.fault_spec import ARCHIVE_NEMESES, LOSES_COPIES, NODES_FOR, FaultSpec
+from tracegen.scenario import Scenario
 from tracegen.schedule import OF_LINKS
 
 CROSSED_SHARE: Final = 0.6

@@ -11,9 +11,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from tracegen.fault_spec import ARCHIVE_NEMESES, LOSES_COPIES, FaultSpec
 from tracegen.nemesis.inject import MID_WRITE_PATIENCE_S
 from tracegen.operations import NATIVE, S3
-from tracegen.scenario import ARCHIVE_NEMESES, LOSES_COPIES, ClusterShape, FaultSpec, Scenario, SizeRange, Workload
+from tracegen.scenario import ClusterShape, Scenario, SizeRange, Workload
 from tracegen.swarm.draw_archive import draw_archive
 from tracegen.swarm.draw_rare import (
     ANSWER_MS,

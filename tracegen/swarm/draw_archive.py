@@ -8,7 +8,8 @@ import random
 from typing import Final
 
 from tracegen.archive.shape import NO_ARCHIVE, ArchiveShape, ModeRule
-from tracegen.scenario import ARCHIVE_NEMESES, ClusterShape, FaultSpec
+from tracegen.fault_spec import ARCHIVE_NEMESES, FaultSpec
+from tracegen.scenario import ClusterShape
 
 SHARE: Final = 0.35
 """The share of seeds whose cluster has an archive."""

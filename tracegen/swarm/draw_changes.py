@@ -10,7 +10,8 @@ from dataclasses import replace
 from itertools import count
 from typing import Final
 
-from tracegen.scenario import LOSES_COPIES, ClusterShape, Scenario
+from tracegen.fault_spec import LOSES_COPIES
+from tracegen.scenario import ClusterShape, Scenario
 from tracegen.swarm.draw import draw
 from tracegen.swarm.draw_rare import ANSWER_MS
 

@@ -9,7 +9,8 @@ from dataclasses import replace
 from typing import Final
 
 from tracegen.codes import shape_of
-from tracegen.scenario import LOSES_COPIES, Scenario, SizeRange
+from tracegen.fault_spec import LOSES_COPIES
+from tracegen.scenario import Scenario, SizeRange
 from tracegen.swarm.draw_changes import with_changes
 
 SEEDS: Final = range(2_000_000, 3_000_000)

@@ -8,7 +8,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from tracegen.scenario import ClusterShape, FaultSpec, Scenario, SizeRange, Workload
+from tracegen.fault_spec import FaultSpec
+from tracegen.scenario import ClusterShape, Scenario, SizeRange, Workload
 
 ANSWER_MS: Final = 8.0
 """The approximate duration of an operation in a healthy cluster."""

@@ -7,8 +7,8 @@ from typing import Final
 import msgspec
 from rich.table import Table
 
+from tracegen.fault_spec import NEMESES
 from tracegen.guide.coverage import actions, describe, never_reached
-from tracegen.scenario import NEMESES
 from tracegen.swarm.trial import Outcome
 from tracegen.systems.amberio.watch.reached import Reached
 

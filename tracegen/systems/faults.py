@@ -23,11 +23,11 @@ import msgspec
 
 from tracegen.backend.face import Cluster
 from tracegen.errors import HarnessError
+from tracegen.fault_spec import FaultSpec
 from tracegen.nemesis.face import Scene, Seen
 from tracegen.nemesis.inject import NEMESES, carry_out
 from tracegen.nemesis.restart import Restart
 from tracegen.redaction import redacted
-from tracegen.scenario import FaultSpec
 from tracegen.schedule import links, targets
 from tracegen.systems.calling import call
 from tracegen.systems.cluster import SystemCluster
@@ -42,7 +42,7 @@ POLL_S: Final = 0.05
 
 
 class Kind(NamedTuple):
-    """A built-in fault; see `scenario.FaultSpec`. `nodes_min` is the size of the smallest cluster that it can hit."""
+    """A built-in fault; see `fault_spec.FaultSpec`. `nodes_min` is the size of the smallest cluster that it can hit."""
 
     nemesis: str
     nodes_min: int = 1

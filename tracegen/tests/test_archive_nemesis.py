@@ -20,10 +20,11 @@ from tracegen.backend.proxy import HOST
 from tracegen.backend.sim.archive import SimBucket
 from tracegen.backend.sim.loop import SimLoop
 from tracegen.errors import Lost, NotSent
+from tracegen.fault_spec import ARCHIVE_NEMESES, FaultSpec
 from tracegen.history import Recorder, RunClock
 from tracegen.nemesis.inject import Injection, inject
 from tracegen.places import RunPlaces
-from tracegen.scenario import ARCHIVE_NEMESES, ClusterShape, FaultSpec
+from tracegen.scenario import ClusterShape
 from tracegen.schedule import PlannedFault
 from tracegen.systems.amberio.archive.s3 import BUCKET, S3Behind
 from tracegen.systems.amberio.process_cluster import ProcessCluster

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from typer.testing import CliRunner
 
 from impl.storage.engines import ENGINES
-from tracegen.backend.sim.node import quiet_logs
+from tracegen.backend.sim.logs import quiet_logs
 from tracegen.cli import app
 from tracegen.crash.recorder import ROOT, Create, Mark, Operation, Rename, Sync, Write
 from tracegen.crash.run import Outcome, try_seed

@@ -14,8 +14,9 @@ from tracegen.archive.shape import ArchiveShape
 from tracegen.backend.choice import carry_out_on
 from tracegen.backend.docker.engine import Mark, connect, left_by
 from tracegen.checking import verify
+from tracegen.fault_spec import FaultSpec
 from tracegen.places import RunPlaces
-from tracegen.scenario import ClusterShape, FaultSpec, Scenario, Workload
+from tracegen.scenario import ClusterShape, Scenario, Workload
 from tracegen.tests.engine import need_engine
 
 pytestmark = pytest.mark.containers

@@ -9,10 +9,11 @@ import pytest
 
 from tracegen.backend.docker.disk import VolumeDisk
 from tracegen.backend.docker.links import FilteredWire
+from tracegen.fault_spec import FaultSpec
 from tracegen.history import Recorder, RunClock
 from tracegen.nemesis.inject import Injection, inject
 from tracegen.places import RunPlaces
-from tracegen.scenario import ClusterShape, FaultSpec
+from tracegen.scenario import ClusterShape
 from tracegen.schedule import PlannedFault, links
 from tracegen.systems.amberio.docker_cluster import DockerCluster
 from tracegen.tests.engine import need_engine

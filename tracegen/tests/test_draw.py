@@ -10,8 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tracegen import scenario as scenarios
+from tracegen.fault_spec import ARCHIVE_NEMESES, CONTAINER_NEMESES, NEMESES, FaultSpec
 from tracegen.operations import KINDS
-from tracegen.scenario import ARCHIVE_NEMESES, CONTAINER_NEMESES, NEMESES, FaultSpec
 from tracegen.schedule import plan
 from tracegen.swarm import draw_archive, draw_rare
 from tracegen.swarm.draw import OF_LINKS, OF_NODES, QUIET_S, draw, may_both_be

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
+from tracegen.fault_spec import NEMESES, FaultSpec
 from tracegen.history import Recorder, RunClock
 from tracegen.nemesis.inject import Injection, inject
-from tracegen.scenario import NEMESES, FaultSpec
 from tracegen.schedule import PlannedFault, links
 from tracegen.systems.amberio.process_cluster import ProcessCluster
 from tracegen.tests.stub import stub_cluster

@@ -11,11 +11,12 @@ import msgspec
 import pytest
 
 from tracegen.errors import HarnessError
+from tracegen.fault_spec import FaultSpec
 from tracegen.nemesis.inject import Injection
 from tracegen.places import RunPlaces, new_run
 from tracegen.report import Evidence, RunReport, reasons_against
 from tracegen.run import carry_out
-from tracegen.scenario import ClusterShape, FaultSpec, Scenario, Workload
+from tracegen.scenario import ClusterShape, Scenario, Workload
 from tracegen.systems.amberio.process_cluster import ProcessCluster
 from tracegen.systems.amberio.workload import final
 from tracegen.tests.stub import STUB

@@ -7,7 +7,8 @@ from pathlib import Path
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tracegen.scenario import NEMESES, ClusterShape, FaultSpec, Scenario, Workload
+from tracegen.fault_spec import NEMESES, FaultSpec
+from tracegen.scenario import ClusterShape, Scenario, Workload
 from tracegen.schedule import OF_LINKS, plan
 
 SEEDS = st.integers(0, 2**32)

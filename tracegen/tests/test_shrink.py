@@ -13,9 +13,10 @@ from tracegen.archive.shape import NO_ARCHIVE, ArchiveShape, ModeRule
 from tracegen.backend.sim.session import simulate
 from tracegen.cli import app
 from tracegen.errors import HarnessError
+from tracegen.fault_spec import FaultSpec
 from tracegen.history import Operation
 from tracegen.places import RunPlaces
-from tracegen.scenario import ClusterShape, FaultSpec, Scenario, SizeRange, Workload
+from tracegen.scenario import ClusterShape, Scenario, SizeRange, Workload
 from tracegen.shrink.attempts import way
 from tracegen.shrink.passes import plainer_archive
 from tracegen.shrink.recorded import recorded, report_of

@@ -6,8 +6,9 @@ from pathlib import Path
 import pytest
 
 from tracegen.backend.sim.session import simulate
+from tracegen.fault_spec import FaultSpec
 from tracegen.places import RunPlaces
-from tracegen.scenario import ClusterShape, FaultSpec, Scenario, Workload
+from tracegen.scenario import ClusterShape, Scenario, Workload
 
 LOAD = Workload(
     clients_per_node=3, think_ms=2, keys=4, retries=0, roam=0.5, deadline_s=0.3, mix={"put": 4, "delete": 1}

@@ -12,19 +12,10 @@ from tracegen.backend.choice import check_backend
 from tracegen.backend.sim.session import simulate
 from tracegen.disk.power import NEMESES as POWERED
 from tracegen.errors import HarnessError
+from tracegen.fault_spec import ARCHIVE_NEMESES, CONTAINER_NEMESES, MACHINE_NEMESES, NEMESES, FaultSpec
 from tracegen.places import RunPlaces
 from tracegen.report import RunReport
-from tracegen.scenario import (
-    ARCHIVE_NEMESES,
-    CONTAINER_NEMESES,
-    MACHINE_NEMESES,
-    NEMESES,
-    ClusterShape,
-    FaultSpec,
-    Scenario,
-    SizeRange,
-    Workload,
-)
+from tracegen.scenario import ClusterShape, Scenario, SizeRange, Workload
 from tracegen.systems.amberio.watch import register
 from tracegen.systems.amberio.watch.findings import look
 

@@ -10,8 +10,9 @@ from hypothesis import strategies as st
 
 from tracegen import scenario as scenarios
 from tracegen.archive.shape import MODES, NO_ARCHIVE, ArchiveShape, ModeRule
+from tracegen.fault_spec import FaultSpec
 from tracegen.operations import COPIES, KINDS_OF, LISTS, OF_VERSIONS, REPLAYS, WITH_BODY, WRITES, Listed
-from tracegen.scenario import VERSIONING, ClusterShape, FaultSpec, Scenario, SizeRange, Workload
+from tracegen.scenario import VERSIONING, ClusterShape, Scenario, SizeRange, Workload
 from tracegen.writing import to_toml
 
 PATH = Path("x.toml")

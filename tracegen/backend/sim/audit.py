@@ -35,7 +35,7 @@ from tracegen.backend.sim import stripes
 from tracegen.backend.sim.disks import SimDisks
 from tracegen.backend.sim.small_limits import PIECE_BYTES
 from tracegen.backend.sim.vfs import SimDisk, is_intact
-from tracegen.systems.amberio.tombstone_ages import forgotten
+from tracegen.systems.amberio.forgetting import forgotten
 
 PATHS_MAX: Final = 1_000_000
 HEADS_BYTES_MAX: Final = 1 << 30

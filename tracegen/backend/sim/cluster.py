@@ -29,10 +29,11 @@ from tracegen.backend.sim.connection import SimConnection
 from tracegen.backend.sim.detector_drill import DetectorDrill
 from tracegen.backend.sim.disks import SimDisks
 from tracegen.backend.sim.doors import EPOCH_MS
+from tracegen.backend.sim.logs import quiet_logs
 from tracegen.backend.sim.loop import Owner, SimLoop
 from tracegen.backend.sim.membership_drill import MembershipDrill
 from tracegen.backend.sim.network import SimNetwork, Way
-from tracegen.backend.sim.node import SimNode, quiet_logs
+from tracegen.backend.sim.node import SimNode
 from tracegen.backend.sim.old_copies import old_for_certain
 from tracegen.backend.sim.rest import Rest
 from tracegen.backend.sim.rotting import rot, rot_log

@@ -136,6 +136,7 @@ class Inside:
         for store in self._all:
             cache = store._cache
             held[f"jobs of disk {store.disk}"], held[f"bytes of jobs of disk {store.disk}"] = store.queued
+            held[f"the log of disk {store.disk}, whose checkpoint is overdue"] = store._writer.checkpoint_in_s == 0
             held[f"paths of disk {store.disk}"] = len(store._in_flight) + len(store._cold)
             held[f"cache of disk {store.disk}"] = cache.size[1] - sum(size for _, size in cache._entries.values())
         return held

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from impl.errors import AmberioError
 from impl.model import NO_BALLOT, UPLOAD_PARTS_START, Ballot, PartRef, ReplicaSet, slot_of
-from impl.node.moving.ledger import IN_FLIGHT_S, Entry, Ledger, Survives
+from impl.node.moving.ledger import IN_FLIGHT_S, Durability, Entry, Ledger, Survives
 from tracegen.backend.sim.audit import digests_in
 from tracegen.backend.sim.node import SimNode
 from tracegen.backend.sim.stripes import intact_shards, shape_of_stripe
@@ -56,6 +56,28 @@ async def audit_ledger(at: SimNode, nodes: Sequence[SimNode], shape: ClusterShap
         elif entry.verified and promised != (true := Survives(len(entry.verified) - 1, len(racks) - 1)):
             problems.append(f"the ledger has {promised} for {path}, and its copies give {true}")
     return problems
+
+
+async def audit_totals(at: SimNode, nodes: Sequence[SimNode]) -> list[str]:
+    """The totals and single objects that operators are shown must agree with the pages. Nothing may change."""
+    if (inside := at.inside()) is None:
+        return []
+    moves, before = inside.running.moves, (_on_disks(nodes), _shards(nodes))
+
+    async def ask() -> tuple[Durability, dict[str, Entry], list[Entry | None]]:
+        totals = moves.count_copies(mends=False)
+        entries = await _count(moves.ledger, len(moves.epochs.current.groups)) or {}
+        singles = [await moves.ledger.of_path(path) for path in entries]
+        await asyncio.sleep(IN_FLIGHT_S)
+        return totals, entries, singles
+
+    if (asked := await at.run(ask())) is None or before != (_on_disks(nodes), _shards(nodes)):
+        return ["the disks changed while the ledger's totals were audited"]
+    totals, entries, singles = asked
+    short = sum(bool(entry.missing) or entry.lacks_shards for entry in entries.values())
+    coded = sum(entry.shards is not None for entry in entries.values())
+    is_right = totals.ended_ms and (totals.objects, totals.coded, totals.short) == (len(entries), coded, short)
+    return [] if is_right and singles == [*entries.values()] else [f"the ledger has {totals}, {singles} for {entries}"]
 
 
 async def missing_copies(nodes: Sequence[SimNode], groups: Sequence[ReplicaSet]) -> list[str]:

@@ -12,7 +12,9 @@ And these, for runs in which no part is collected, evicted or lost:
 
     note parts              which parts all replicas of their slots have
     find parts              all replicas, whichever they are by now, must have those
+    find shards             each shard that was noted with them must be where it was, unless its node has left
     audit ledger            what the durability ledger counts must be on the disks (`ledger_audit.py`)
+    audit totals            its totals must be those of its entries; nothing may be written meanwhile
     find copies             all replicas must have a good copy of each object
 """
 
@@ -20,6 +22,7 @@ import asyncio
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
+from pathlib import PurePath
 from typing import Final
 
 import msgspec
@@ -28,7 +31,7 @@ from impl.errors import AmberioError
 from impl.node.moving.changes import MembershipChange, PaceChange
 from impl.protocol.membership import Membership
 from impl.storage.uses import Part
-from tracegen.backend.sim.ledger_audit import audit_ledger, missing_copies
+from tracegen.backend.sim.ledger_audit import audit_ledger, audit_totals, missing_copies
 from tracegen.backend.sim.node import SimNode
 from tracegen.backend.sim.placement_audit import misplaced, moved_needlessly, unfair_shares
 from tracegen.errors import StruckAgain
@@ -45,6 +48,7 @@ class MembershipDrill(Operators):
         super().__init__(shape, seed)
         self._nodes = nodes
         self._noted: set[Part] = set()
+        self._noted_shards: set[tuple[str, str]] = set()
         self._first: Membership
         self._audited = -1
 
@@ -58,12 +62,17 @@ class MembershipDrill(Operators):
             case ["weigh", "slots"]:
                 self.problems += unfair_shares(self._latest())
             case ["note", "parts"]:
-                self._noted = self._replicated_parts()
+                self._noted, self._noted_shards = self._replicated_parts(), self._shards()
+            case ["find", "shards"]:
+                moved, staying = sorted(self._noted_shards - self._shards()), self._latest().serving
+                self.problems += (f"{node} had to keep the shard {name}" for node, name in moved if node in staying)
             case ["find", "parts"]:
                 lacking = sorted(self._noted - self._replicated_parts())
                 self.problems += (f"the part {digest[:12]} has not moved with slot {slot}" for slot, digest in lacking)
             case ["audit", "ledger"]:
                 self.problems += await self._audit_ledger()
+            case ["audit", "totals"]:
+                self.problems += await audit_totals(self.chance.choice(self._nodes), self._nodes)
             case ["find", "copies"]:
                 self.problems += await missing_copies(self._nodes, self._latest().groups)
             case _:
@@ -126,6 +135,9 @@ class MembershipDrill(Operators):
         held, groups = {node.name: node.parts() for node in self._nodes}, self._latest().groups
         anywhere = (part for parts in held.values() for part in parts)
         return {part for part in anywhere if all(part in held[node] for node in groups[part[0]].nodes)}
+
+    def _shards(self) -> set[tuple[str, str]]:
+        return {(node.name, PurePath(file).name) for node in self._nodes for file, _ in node.disk.files("/shards/")}
 
     def _latest(self) -> Membership:
         known = (inside.running.node.membership() for node in self._nodes if (inside := node.inside()))

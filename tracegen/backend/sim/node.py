@@ -2,11 +2,10 @@
 
 import asyncio
 import contextvars
-import functools
 import math
 import random
 import re
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping, MutableMapping, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from typing import Any, Final, Literal, TypeVar
 
@@ -453,15 +452,3 @@ def _request(request_id: str, method: str, target: str, headers: Sequence[tuple[
     path, _, query = target.partition("?")
     named = {name.lower().encode(): value.encode("latin-1") for name, value in headers}
     return Request(method, path, query, named, request_id)
-
-
-@functools.cache
-def quiet_logs() -> None:
-    """Disables logging: thousands of simulated nodes would log, and their traces are more useful."""
-    structlog.configure(
-        wrapper_class=structlog.make_filtering_bound_logger(50), cache_logger_on_first_use=True, processors=[_drop]
-    )
-
-
-def _drop(logger: object, method: str, event: MutableMapping[str, object]) -> MutableMapping[str, object]:
-    raise structlog.DropEvent

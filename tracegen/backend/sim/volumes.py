@@ -29,11 +29,12 @@ from tracegen.backend.sim.node import SimNode
 from tracegen.backend.sim.session import PATIENCE_S, no_collection
 from tracegen.block.load import BLOCK_BYTES, WEIGHTS, DeviceError, Load, span_of
 from tracegen.errors import HarnessError
+from tracegen.fault_spec import ARCHIVE_NEMESES
 from tracegen.history import RunClock
 from tracegen.nemesis.face import Scene
 from tracegen.nemesis.inject import NEMESES, carry_out
 from tracegen.places import RunPlaces
-from tracegen.scenario import ARCHIVE_NEMESES, Scenario
+from tracegen.scenario import Scenario
 from tracegen.schedule import PlannedFault, plan
 from tracegen.swarm.draw import draw
 

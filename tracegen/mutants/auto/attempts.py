@@ -155,7 +155,7 @@ def _simulate(attempt: Attempt, keep: Path) -> Sequence[str]:
 
 
 def _crash(attempt: Attempt) -> Sequence[str]:
-    from tracegen.backend.sim.node import quiet_logs  # imports the server
+    from tracegen.backend.sim.logs import quiet_logs  # imports the server
     from tracegen.crash.run import try_seed
 
     quiet_logs()

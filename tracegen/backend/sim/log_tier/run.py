@@ -18,8 +18,8 @@ from impl.logtier.service import LogService
 from impl.model import Head
 from impl.protocol.change import NO_CONDITION, Change, Condition, apply
 from tracegen.backend.sim.log_tier.world import NODES, World
+from tracegen.backend.sim.logs import quiet_logs
 from tracegen.backend.sim.loop import SimLoop, Stuck
-from tracegen.backend.sim.node import quiet_logs
 from tracegen.backend.sim.session import no_collection
 from tracegen.places import RunPlaces
 

@@ -41,7 +41,18 @@ class Stop(Line, tag=True, gc=False, kw_only=True):
 
 
 class Guard(Line, tag=True, gc=False, kw_only=True):
-    """A decision of object lock, which is no step of the register. `spec/manifests/guards.toml` replays it."""
+    """A decision of object lock, which is no step of the register. `guards.py` judges it."""
+
+    path: str
+    removes: bool
+    mode: str
+    until_ms: int
+    quorum_time_ms: int
+    bypass: bool
+    is_allowed: bool
+    was_mode: str
+    was_until_ms: int
+    was_held: bool
 
 
 class Scan(Line, tag=True, gc=False, kw_only=True):

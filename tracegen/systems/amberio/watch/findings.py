@@ -12,7 +12,7 @@ from tracegen.errors import HarnessError
 from tracegen.places import RunPlaces
 from tracegen.report import RunReport
 from tracegen.systems.amberio import MANIFEST
-from tracegen.systems.amberio.watch import events, register, stripes
+from tracegen.systems.amberio.watch import events, guards, register, stripes
 from tracegen.systems.amberio.watch.reached import Reached, reached_in
 
 By = Literal["trace", "history", "run"]
@@ -78,5 +78,9 @@ def _in_traces(places: RunPlaces) -> tuple[list[Finding], int, frozenset[Reached
     found += [
         Finding("trace", event.stripe, guard, f"{type(event).__name__} {event.id} of {event.stripe}: not {guard}")
         for event, guard in stripes.judge(files)
+    ]
+    found += [
+        Finding("trace", event.path, guard, f"Guard {event.id} of {event.path} does not follow {guard}")
+        for event, guard in guards.judge(files)
     ]
     return found, count, reached_in(files)

@@ -1,9 +1,11 @@
-"""Checks that tombstones are kept for their grace time: their write ids are what makes a retry harmless.
+"""Checks of forgetting that the spec lacks: a tombstone is kept for its grace time, and then nothing is left of it.
 
-The spec has no clocks, so this compares the times in the traces. It needs a run in which no clock was wrong.
+Its write ids are what makes a retry harmless. The spec has no clocks, so that check compares the times in the traces,
+and needs a run in which no clock was wrong.
 """
 
 import re
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
@@ -31,6 +33,17 @@ def forgotten(traces: Path, node: str) -> set[str]:
     files = sorted(traces.glob(f"{node}.*.ndjson"), key=lambda file: int(file.suffixes[-2][1:]))
     last = {line.path: line.event for file in files for line in map(decode, _DURABLE.findall(file.read_bytes()))}
     return {path for path, event in last.items() if event == "Collect"}
+
+
+def recorded_in_vain(traces: Path) -> Iterator[str]:
+    """One line for each record of the archive that a node made for a path it had forgotten: nothing would remove it."""
+    decode = msgspec.json.Decoder(_Line).decode
+    for file in sorted(traces.glob("*.ndjson")):
+        last: dict[str, str] = {}
+        for line in map(decode, _DURABLE.findall(file.read_bytes())):
+            if (last.get(line.path), line.event) == ("Collect", "Confirm"):
+                yield f"{line.node} had forgotten {line.path}, and recorded that it is archived"
+            last[line.path] = line.event
 
 
 def forgotten_early(traces: Path, grace_s: float) -> list[str]:
