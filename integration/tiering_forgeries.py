@@ -260,7 +260,7 @@ def forgotten_when_the_object_is_there(story: Story) -> None:
     story.collect("n1")
 
 
-@_against("ForgetRecord", "archived[n] > 0 => settled[n]")
+@_against("ForgetRecord", "archived[n] > 0 => (generation = 0 \\/ settled[n])")
 def forgotten_before_it_is_settled(story: Story) -> None:
     ship, _ = story.archive(story.write(A))
     story.archive(story.write(None), ship)

@@ -7,27 +7,27 @@ the path goes to the archive, its deletion must also be settled there (`tiering.
 
 from collections.abc import Mapping
 
-from impl.model import NO_BALLOT, Ballot, Register, ReplicaSet, vacant
+from impl.model import NO_BALLOT, Ballot, Register, ReplicaSet, present, vacant
 from impl.protocol import events
 from impl.protocol.acceptor import Step, known
 from impl.protocol.messages import State
 
 
 def is_forgettable(register: Register, is_tiered: bool) -> bool:
-    """Is this a tombstone, or what a read of a path never written left, that the archive does not need any more?
+    """Is this a tombstone that the archive does not need any more? `is_tiered`: the path goes to the archive.
 
-    `is_tiered`: the path goes to the archive.
+    It never needs what a request left that found nothing: the path was never written, or its deletion is forgotten.
     """
-    return register.is_tombstone and _may_forget_record(register, is_tiered)
+    return register.is_tombstone and (present(register.head) is None or _may_forget_record(register, is_tiered))
 
 
 def _may_forget_record(register: Register, is_tiered: bool) -> bool:
-    """Is the deletion settled in the archive, or was there never anything to delete? (spec: ForgetRecord of Tiering)
+    """Is the deletion settled in the archive, or is the path not archived? (spec: ForgetRecord of Tiering)
 
     The record is forgotten with the tombstone, and then no node would ship the deletion again.
     """
     if not register.archived:
-        return not register.generation or not is_tiered
+        return not is_tiered
     is_shipped = register.archived >= register.generation
     return is_shipped and register.is_settled
 

@@ -40,6 +40,8 @@ ReplayRestart(e) ==
     /\ Restart(Restart_node(e))
     /\ Forget(Restart_node(e))
 
+Deletion(h) == IF IsVacant(h) THEN 0 ELSE h.generation
+
 ReplayCollect(e) ==
     /\ Collect_was_promised(e) = promised[Collect_node(e)]
     /\ Collect_was_accepted(e) = accepted[Collect_node(e)]
@@ -47,7 +49,7 @@ ReplayCollect(e) ==
     /\ Collect_was_archived(e) = archived[Collect_node(e)]
     /\ Collect_was_settled(e) = settled[Collect_node(e)]
     /\ Collect(Collect_node(e), Collect_read(e), Collect_was_accepted(e), Collect_counted(e))
-    /\ ForgetRecord(Collect_node(e), head[Collect_node(e)].generation, Collect_is_tiered(e))
+    /\ ForgetRecord(Collect_node(e), Deletion(head[Collect_node(e)]), Collect_is_tiered(e))
 
 (* `Found` determines what is taken over: for a path of which *)
 (* nothing is accepted, only the number of generations.       *)

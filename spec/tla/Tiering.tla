@@ -168,12 +168,13 @@ Evict(n, generation, isUploading) ==
 
 (* A replica forgets a head without versions (Collect of Healing), and its archive record  *)
 (* with it.  After that, no node is left to ship the deletion again, so it must be settled *)
-(* in the archive: whatever a late request restored would stay there.  If there is no      *)
-(* record, either nothing was ever written, of generation 0, or the path is not archived.  *)
+(* in the archive, unless the path is not archived: whatever a late request restored would *)
+(* stay there.  `generation` is the deletion's.  It is 0 for a vacant head, which is none: *)
+(* either nothing was ever written, or some replica has already forgotten the deletion.    *)
 ForgetRecord(n, generation, isTiered) ==
     /\ archived[n] = 0 => (generation = 0 \/ ~isTiered)
     /\ archived[n] > 0 => archived[n] >= generation
-    /\ archived[n] > 0 => settled[n]
+    /\ archived[n] > 0 => (generation = 0 \/ settled[n])
     /\ archived' = [archived EXCEPT ![n] = 0]
     /\ settled' = [settled EXCEPT ![n] = FALSE]
     /\ UNCHANGED <<looked, shipping, knows, sent, recorded>>

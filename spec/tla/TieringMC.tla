@@ -261,6 +261,18 @@ MCCollect(n) ==
     /\ NoteRecord(n, FALSE)
     /\ UNCHANGED <<newest, evicted, archive, reached, undone, early>>
 
+(* A request finds nothing at replicas that have forgotten the deletion, and has a vacant *)
+(* head accepted in its place.  That is forgotten whatever this replica has on record.    *)
+MCCollectVacant(n) ==
+    /\ Collects
+    /\ IsDeleted(has[n])
+    /\ \E m \in Node : forgot[m] >= has[n]
+    /\ ForgetRecord(n, 0, TRUE)
+    /\ has' = [has EXCEPT ![n] = 0]
+    /\ forgot' = [forgot EXCEPT ![n] = has[n]]
+    /\ NoteRecord(n, FALSE)
+    /\ UNCHANGED <<newest, evicted, archive, reached, undone, early>>
+
 MCRestart(n) ==
     /\ Restarts
     /\ Forget(n)
@@ -274,7 +286,8 @@ MCStep ==
     \/ \E n \in Shippers : ReadHead(n)
     \/ \E n \in Node :
            \/ MCLook(n) \/ MCGiveUp(n) \/ MCShip(n)
-           \/ MCSettle(n) \/ MCDoubt(n) \/ MCEvict(n) \/ MCAdopt(n) \/ MCCollect(n) \/ MCRestart(n)
+           \/ MCSettle(n) \/ MCDoubt(n) \/ MCEvict(n) \/ MCAdopt(n) \/ MCRestart(n)
+           \/ MCCollect(n) \/ MCCollectVacant(n)
            \/ \E generation \in 1..newest :
                   \/ MCAnswer(n, generation)
                   \/ \E by \in {"ship", "told"}, isSettled \in BOOLEAN :

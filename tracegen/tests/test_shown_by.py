@@ -169,6 +169,7 @@ SHOWN_BY: Final = {
     "total-refusal-sets-aside": "refusals-end",
     "unshipped-deletion-forgotten": "deleted-in-an-outage",
     "uploads-never-ended": "uploads-cut-short",
+    "vacant-head-waits-for-the-archive": "missing-keys-deleted",
     "version-marker-gone-skips-key": "deletes-on-one-replica",
     "version-marker-resumes-on-another-key": "old-versions-kept",
     "window-from-the-last-attempt": "attempts-on-two-heads",

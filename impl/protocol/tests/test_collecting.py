@@ -74,8 +74,10 @@ def test_a_deletion_is_forgotten_when_the_archive_has_it_for_good(
     assert not may or (step.register.archived, step.register.is_settled) == (0, False)
 
 
-def test_what_never_was_needs_no_archive_to_be_forgotten() -> None:
-    assert is_forgettable(Register(OLD, OLD, None), True)
+@pytest.mark.parametrize("archived", [0, 1, 7])
+@pytest.mark.parametrize("floor", [0, 7])
+def test_what_found_nothing_needs_no_archive_to_be_forgotten(floor: int, archived: int) -> None:
+    assert is_forgettable(Register(OLD, OLD, vacant(floor), archived), True)
 
 
 def test_what_is_forgotten_has_no_record_again() -> None:

@@ -6,7 +6,7 @@ This is the only module that reads the server's private state. It changes nothin
 from collections.abc import Iterator, Mapping
 from functools import cached_property
 from pathlib import PurePath
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import apsw
 
@@ -22,6 +22,9 @@ from impl.storage.keyvalue.engine import KeyValueEngine
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.store import RegisterStore
 from impl.storage.uses import Part
+
+COMMIT_PAGES_MAX: Final = 100
+"""By how much SQLite's log may exceed its limit: a checkpoint that has failed is tried again after the next commit."""
 
 
 class Row(NamedTuple):
@@ -136,7 +139,9 @@ class Inside:
         for store in self._all:
             cache = store._cache
             held[f"jobs of disk {store.disk}"], held[f"bytes of jobs of disk {store.disk}"] = store.queued
-            held[f"the log of disk {store.disk}, whose checkpoint is overdue"] = store._writer.checkpoint_in_s == 0
+            if isinstance(engine := store.engine, Sqlite):
+                excess = engine._log_pages - engine._log_pages_max - COMMIT_PAGES_MAX
+                held[f"pages of the log of disk {store.disk}"] = max(excess, 0)
             held[f"paths of disk {store.disk}"] = len(store._in_flight) + len(store._cold)
             held[f"cache of disk {store.disk}"] = cache.size[1] - sum(size for _, size in cache._entries.values())
         return held

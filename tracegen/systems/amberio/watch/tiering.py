@@ -88,15 +88,19 @@ class Tiering:
         return ""
 
     def collect(self, event: events.Collect) -> str:
+        is_vacant = not self._register.head_of(event.node)[5]
         if wrong := self._other_record(event) or self._register.collect(event):
             return wrong
         archived, settled = self._record(event.node)
-        if not archived and event.was_generation and event.is_tiered:
+        if is_vacant:
+            self.lose_record(event.node)
+            return ""
+        if not archived and event.is_tiered:
             return "archived[n] = 0 => (generation = 0 \\/ ~isTiered)"
         if archived and not archived >= event.was_generation:
             return "archived[n] > 0 => archived[n] >= generation"
         if archived and not settled:
-            return "archived[n] > 0 => settled[n]"
+            return "archived[n] > 0 => (generation = 0 \\/ settled[n])"
         self.record[event.node] = (0, False)
         return ""
 
