@@ -163,8 +163,6 @@ SHOWN_BY: Final = {
     "sole-receiver-never-recovers": "members-sole-receiver",
     "span-fallback-not-sliced": "ranges-beside-rot",
     "start-after-beats-token": "deletes-on-one-replica",
-    "stripe-counts-shards-not-nodes": "stripes-on-few-nodes",
-    "stripe-survives-some-loss": "stripes-local-on-few-nodes",
     "through-leaks-cluster-errors": "write-through-interrupted",
     "total-refusal-sets-aside": "refusals-end",
     "unshipped-deletion-forgotten": "deleted-in-an-outage",

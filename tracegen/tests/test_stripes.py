@@ -18,6 +18,7 @@ SHOWN_BY: Final = {
     "conversion-drops-versions": "converted",
     "conversion-keeps-copies": "converted",
     "conversion-overwrites": "converted",
+    "counts-shards-not-nodes": "on-few-nodes",
     "denied-while-pinned": "collected-early",
     "forgotten-without-a-rule": "converted-back",
     "found-and-still-marked": "collected-early",
@@ -32,6 +33,7 @@ SHOWN_BY: Final = {
     "retired-before-copied": "moved",
     "retired-unverified": "moved",
     "rot-unchecked": "bad-disks",
+    "survives-some-loss": "local-on-few-nodes",
     "uploads-collected": "of-uploads",
 }
 SCENARIOS: Final = [name for name in scenarios.names() if name.startswith("stripes-")]
