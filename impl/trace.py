@@ -248,15 +248,28 @@ def complete(
     if not left:
         return 0
     seq, time_ms, commit = _last_line(file, disk)
-    lines = _Lines(file, node_id, incarnation, seq, RealDisk())
-    added = 0
-    for number, encoded in left:
-        if number > commit:
-            lines.add(encoded, time_ms, number, disk)
-            added += 1
+    missing = [(number, encoded) for number, encoded in left if number > commit]
+    has_stop = bool(missing) and _cut_stop(file)
+    lines = _Lines(file, node_id, incarnation, seq - has_stop, RealDisk())
+    for number, encoded in missing:
+        lines.add(encoded, time_ms, number, disk)
+    if has_stop:
+        lines.add(_encode(events.Stop()), time_ms)
     lines.flush()
     lines.close()
-    return added
+    return len(missing)
+
+
+def _cut_stop(file: Path) -> bool:
+    """Remove the last line if it is Stop: a node whose sync fails stops in order, yet that commit may be there."""
+    with file.open("r+b") as opened:
+        size_bytes = opened.seek(0, os.SEEK_END)
+        opened.seek(max(0, size_bytes - TAIL_BYTES))
+        last = opened.read().splitlines(keepends=True)[-1]
+        is_stop = last.endswith(b"," + _encode(events.Stop())[1:] + b"\n")
+        if is_stop:
+            opened.truncate(size_bytes - len(last))
+    return is_stop
 
 
 def _cut_torn_line(file: Path) -> None:

@@ -164,6 +164,18 @@ def test_completion_looks_back_past_any_number_of_volatile_events(
     assert [line["commit"] for line in lines if "commit" in line] == [1, 2, 3]
 
 
+@pytest.mark.parametrize("more", [0, 2])
+def test_commits_that_outlast_a_failed_sync_go_before_the_stop(more: int, tmp_path: Path) -> None:
+    tracer, durable = opened(tmp_path), durable_events(1 + more)
+    tracer.emit_durable(durable[0][1], 1)
+    tracer.close()
+    assert complete(tmp_path, NODE, 1, durable) == more
+    lines = lines_of(tmp_path)
+    assert [line.get("commit") for line in lines] == [None, *range(1, more + 2), None]
+    assert [line["seq"] for line in lines] == list(range(1, more + 4))
+    assert lines[-1]["event"] == "Stop"
+
+
 def test_an_incarnation_that_never_wrote_a_line_has_no_file(tmp_path: Path) -> None:
     assert complete(tmp_path, NODE, 1, []) == 0
     trace_file(tmp_path, NODE, 1).write_bytes(b'{"node":"n1","inc')

@@ -427,6 +427,8 @@ def load(traces: Path) -> Files:
         for seq, line in enumerate(lines, start=1):
             if line.seq != seq:
                 raise HarnessError(f"{path}:{seq}: seq is {line.seq}: the trace has a hole or a line twice")
+        if Stop in map(type, lines[:-1]):
+            raise HarnessError(f"{path}: has Stop before its last line")
         files[f"{node}.{incarnation}"] = lines
     return files
 
