@@ -188,6 +188,7 @@ async def _in_s3(shared: Shared, one: Connection, other: Connection) -> AsyncIte
     exchanges = (
         _delete_several(shared, one, bucket),
         _complete_again(shared, one, other, bucket),
+        _copy_again(shared, one, other, bucket),
         _write_the_null_version_again(shared, one, bucket),
         _list_on_after_a_deleted_key(shared, one, bucket),
         _tag_beside_a_write(shared, one, other, bucket),
@@ -271,6 +272,16 @@ async def _complete_again(shared: Shared, one: Connection, other: Connection, bu
     again = await _ask(shared, other, "POST", target, (), document.encode())
     if (again.status, _etag(again)) != (first.status, _etag(first)):
         yield f"an upload that was completed with {first.status} {_etag(first)} is {again.status} {_etag(again)} now"
+
+
+async def _copy_again(shared: Shared, one: Connection, other: Connection, bucket: str) -> AsyncIterator[str]:
+    """The retry of a copy changes nothing, even if its source has been replaced since."""
+    headers = (("x-amz-copy-source", f"{bucket}/source"), ("amz-sdk-invocation-id", f"copy-{shared.seed}"))
+    for connection, body in ((one, b"first"), (other, b"second")):
+        await _ask(shared, connection, "PUT", f"{bucket}/source", (), body)
+        await _ask(shared, connection, "PUT", f"{bucket}/copy", headers, b"")
+    if (found := await _ask(shared, one, "GET", f"{bucket}/copy")).body != b"first":
+        yield f"a copy that was sent again has the content {found.body[:200]!r}"
 
 
 async def _write_the_null_version_again(shared: Shared, one: Connection, bucket: str) -> AsyncIterator[str]:
