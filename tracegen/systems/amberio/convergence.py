@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 
 from tracegen.history import Operation
-from tracegen.systems.amberio.watch.events import in_slots
+from tracegen.systems.amberio.watch.order import in_slots
 
 CONVERGES_S: Final = 30.0
 """On the run's clock: several times the interval at which a node looks for what it has missed."""

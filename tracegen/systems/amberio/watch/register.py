@@ -18,6 +18,7 @@ from tracegen.systems.amberio.watch.events import Files
 from tracegen.systems.amberio.watch.grants import Grants
 from tracegen.systems.amberio.watch.heads import EVENT_FIELDS, NO_HEAD, Head, apply, makes, names, outcome_of, vacant
 from tracegen.systems.amberio.watch.lost import Lost
+from tracegen.systems.amberio.watch.order import by_path
 from tracegen.systems.amberio.watch.tiering import Tiering
 
 
@@ -43,9 +44,7 @@ def check(traces: Path) -> list[Violation]:
 def judge(files: Files) -> list[Violation]:
     """Like `check`, for traces that are already loaded."""
     nodes = _nodes(files)
-    found = (
-        _first_violation(path, behaviour, files, nodes) for path, behaviour in sorted(events.by_path(files).items())
-    )
+    found = (_first_violation(path, behaviour, files, nodes) for path, behaviour in sorted(by_path(files).items()))
     return [violation for violation in found if violation is not None]
 
 
