@@ -268,6 +268,8 @@ class SimNetwork:
 
     async def dial(self, source: str, target: str, factory: Callable[[], asyncio.Protocol]) -> None:
         """Open a connection. Raises ConnectionRefusedError, or waits while the link or the target is silent."""
+        if (source, target) not in self.ways:
+            raise ConnectionRefusedError(f"there is no host {target}")
         way, back = self.ways[source, target], self.ways[target, source]
         await asyncio.sleep(self.latency_s(way))
         while way.is_stalled or back.is_stalled or target in self._dark:  # noqa: ASYNC110 # many things end this
