@@ -137,7 +137,8 @@ class Workload:
         """A part is stored, but the sync of its directory fails; the client then retries, perhaps after a restart."""
         slot = slot_of(self._chance.choice(PATHS))
         first, second = (self._witness.asks_part(slot, self._chance.randbytes(100)) for _ in range(2))
-        await self._put(first)
+        for _ in range(2):  # the first time that it reuses a part, the store syncs the directory anyway
+            await self._put(first)
         self._witness.fail_sync(1)
         with suppress(AmberioError):
             await self._put(second)
