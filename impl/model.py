@@ -333,13 +333,12 @@ class Packed(msgspec.Struct, frozen=True, array_like=True):
     """A page of what registers have accepted, not yet decoded (impl/storage/packed.py).
 
     `ballots` is a JSON array of paths and their ballots, so equal bytes mean equal ballots; `end` is the last path. If
-    heads were asked for, `heads` is their array in MessagePack, and `paths` has the paths.
+    heads were asked for, `summaries` stands for them: a line of JSON for each path (impl/summary.py).
     """
 
     ballots: bytes
     end: str
-    heads: bytes = b""
-    paths: list[str] = []
+    summaries: bytes = b""
 
 
 class Rows(msgspec.Struct, frozen=True, array_like=True):

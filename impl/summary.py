@@ -1,26 +1,51 @@
-"""The part of a head that lists need, for the node and the APIs alike."""
+"""What S3's lists show of an object. The engine `sqlite` keeps it beside each head, so that lists need not read those.
+
+To show more, change the format of the database, too (impl/storage/sqlite/migrate.py).
+"""
+
+from typing import Final
 
 import msgspec
 
-from impl.model import NULL_VERSION, Attributes
+from impl.model import Attributes, Head
+
+STORAGE_CLASS: Final = "x-amz-storage-class"
+CHECKSUM_START: Final = "x-amz-checksum-"
+CHECKSUM_TYPE: Final = CHECKSUM_START + "type"
 
 
 class Summary(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """What a list shows of an object: an encoded `Head`, of which the other fields are not decoded."""
+    """The current version of a path that is not deleted.
 
+    `labels` has the attributes that lists show, as one text: most objects of a page have the same.
+    """
+
+    path: str
     generation: int
-    deleted: bool
-    etag: str | None
+    version: int
+    etag: str
     size_bytes: int
-    content_type: msgspec.Raw
     updated_at_ms: int
-    body: msgspec.Raw
-    parts: msgspec.Raw
-    recent: msgspec.Raw
-    attributes: Attributes = ()
-    version: int = NULL_VERSION
+    labels: str
 
-    @property
-    def version_ids(self) -> tuple[int, ...]:
-        """As of a head that was listed without its older versions."""
-        return (self.version,)
+
+def summary_of(path: str, head: Head) -> Summary:
+    """The summary of a head that is not deleted."""
+    labels = _labels(head.attributes)
+    return Summary(path, head.generation, head.version, head.etag or "", head.size_bytes, head.updated_at_ms, labels)
+
+
+def _labels(attributes: Attributes) -> str:
+    """Of a checksum there is only its dash, which marks one that is made of parts."""
+    labels = ""
+    for name, value in attributes:
+        if name in (STORAGE_CLASS, CHECKSUM_TYPE):
+            labels += f"{name}={value}\n"
+        elif name.startswith(CHECKSUM_START):
+            labels += f"{name}=-\n" if "-" in value else f"{name}=\n"
+    return labels
+
+
+def attributes_in(labels: str) -> Attributes:
+    """The attributes of a summary."""
+    return tuple(label.partition("=")[::2] for label in labels.split("\n")[:-1])

@@ -15,7 +15,7 @@ from impl.api.s3.bucket.lists import object_entries
 from impl.api.s3.wire import shapes, xml
 from impl.model import ReplicaSet
 from impl.node.limits import Timing
-from impl.node.request.lister import Lister, Listing, Objects
+from impl.node.request.lister import Lister, Objects, summarised
 from impl.node.tests.rig import seen_by
 from impl.server.main import YOUNG_OBJECTS_MAX
 from impl.storage.tests.rig import opened
@@ -24,7 +24,7 @@ from impl.trace import NoTrace
 KEYS = 10_000
 PAGE = 1000
 PAIRS = 30
-Page = Callable[[str, int, str | None], Awaitable[Listing | Objects]]
+Page = Callable[[str, int, str | None], Awaitable[Objects]]
 
 
 def main() -> None:
@@ -43,15 +43,19 @@ async def _pairs(directory: Path) -> list[tuple[float, float]]:
         lister = Lister(seen_by("n1", ReplicaSet(("n1",), 1)), store, unused, unused, NoTrace(), timing=Timing())
         gc.freeze()  # as a node does
         gc.set_threshold(YOUNG_OBJECTS_MAX)
-        merged = partial(lister.page, include_deleted=False)
+        merged = partial(_merged, lister)
         return [(await _cpu_ms(lister.objects), await _cpu_ms(merged)) for _ in range(PAIRS)]
+
+
+async def _merged(lister: Lister, prefix: str, limit: int, after: str | None) -> Objects:
+    return summarised(await lister.page(prefix, limit, after, include_deleted=False))
 
 
 async def _cpu_ms(page_after: Page) -> float:
     began_s, after = time.process_time(), None
     for _ in range(KEYS // PAGE):
         page = await page_after("bench/", PAGE, after)
-        entries = object_entries(page.items, None)
+        entries = object_entries([(each.path[len("bench/") :], each) for each in page.items], None)
         xml.list_objects_v2(shapes.ListedObjectsV2("bench", "", "", PAGE, entries, [], None, None, None, False))
         after = page.next_after
     assert after is None and len(entries) == PAGE

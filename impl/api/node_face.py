@@ -67,10 +67,10 @@ class Listing(Protocol):
 
 
 class Objects(Protocol):
-    """A `Listing` of objects, of which there may be only what lists show."""
+    """A `Listing` of objects, of which there is only what S3's lists show."""
 
     @property
-    def items(self) -> Sequence[tuple[str, Head | Summary]]: ...
+    def items(self) -> Sequence[Summary]: ...
     @property
     def next_after(self) -> str | None: ...
 

@@ -12,7 +12,7 @@ from impl.logtier.viewpoint import VIEWPOINT, Viewpoint
 from impl.model import INLINE_BODY_BYTES_MAX, Head, Stored
 from impl.node.node import LIST_LIMIT_MAX, Node, Written
 from impl.node.request import locks
-from impl.node.request.lister import Listing, Objects
+from impl.node.request.lister import Listing, Objects, summarised
 from impl.node.request.uploads import BodySource
 from impl.protocol.change import Change, resolved
 
@@ -77,8 +77,7 @@ class LoggedNode(Node):
     async def list_objects(self, prefix: str, limit: int, after: str | None) -> Objects:
         if names_a_bucket(prefix) and not self.is_logged(prefix):
             return await super().list_objects(prefix, limit, after)
-        page = await self.list(prefix, limit, after, include_deleted=False)
-        return Objects(page.items, page.next_after)
+        return summarised(await self.list(prefix, limit, after, include_deleted=False))
 
     async def _list_log(
         self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool

@@ -1,6 +1,6 @@
 """The node as its APIs see it: put, delete, head, body, list. Linearizable per path; no protocols, no wiring."""
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -358,25 +358,26 @@ class Node:
         _check_limit(limit)
         with self.load:
             page = await self._lister.page(prefix, limit, after, include_deleted, with_older)
-        self._trace_list(prefix, after, page)
+        items = (events.Item(path, at.generation, at.etag, at.deleted, at.version_ids) for path, at in page.items)
+        self._trace_list(prefix, after, page, items)
         return page
 
     async def list_objects(self, prefix: str, limit: int, after: str | None) -> Objects:
-        """As `list` without deleted paths, but of each head there may be only what S3's lists show."""
+        """As `list` without deleted paths, but of each head there is only what S3's lists show."""
         _check_limit(limit)
         with self.load:
             page = await self._lister.objects(prefix, limit, after)
-        self._trace_list(prefix, after, page)
+        items = (events.Item(at.path, at.generation, at.etag, False, (at.version,)) for at in page.items)
+        self._trace_list(prefix, after, page, items)
         return page
 
-    def _trace_list(self, prefix: str, after: str | None, page: Listing | Objects) -> None:
+    def _trace_list(
+        self, prefix: str, after: str | None, page: Listing | Objects, items: Iterable[events.Item]
+    ) -> None:
         if self._tracer.enabled and not prefix.startswith(SYSTEM_START):
-            items = tuple(
-                events.Item(path, head.generation, head.etag, head.deleted, head.version_ids)
-                for path, head in page.items
-            )
+            listed = tuple(items)
             self._tracer.emit(
-                events.List(cause=page.scans, prefix=prefix, after=after, next_after=page.next_after, items=items)
+                events.List(cause=page.scans, prefix=prefix, after=after, next_after=page.next_after, items=listed)
             )
 
     async def _change(self, path: str, change: Change) -> Written:

@@ -99,7 +99,7 @@ class Scan(msgspec.Struct, frozen=True):
     """The arguments of `face.Lists.scan`, and what bounds its answer.
 
     The answer ends early when its encoded heads reach `bytes_max`. With `may_skip`, rotten rows are left out. With
-    `may_pack`, a page that has only objects may be `Rows.packed`.
+    `may_pack`, a page that has only objects may be `Rows.packed`, with summaries in place of heads.
     """
 
     prefix: str

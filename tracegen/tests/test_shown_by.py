@@ -168,6 +168,7 @@ SHOWN_BY: Final = {
     "sole-receiver-never-recovers": "members-sole-receiver",
     "span-fallback-not-sliced": "ranges-beside-rot",
     "start-after-beats-token": "deletes-on-one-replica",
+    "summary-unchecked": "s3-lists-beside-rot",
     "through-leaks-cluster-errors": "write-through-interrupted",
     "total-refusal-sets-aside": "refusals-end",
     "unshipped-deletion-forgotten": "deleted-in-an-outage",

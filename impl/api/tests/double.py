@@ -23,11 +23,13 @@ from impl.model import (
     slot_of,
 )
 from impl.node.request import locks
+from impl.node.request.lister import Objects
 from impl.protocol.change import Change, Condition, apply, is_attempt_of
 from impl.protocol.events import Outcome
 from impl.protocol.membership import Membership, founded
 from impl.protocol.placement import Site
 from impl.protocol.retention import Clearance, QuorumTime
+from impl.summary import summary_of
 
 NOW_MS = 1_700_000_000_000
 PIECE_BYTES = 64 * 1024
@@ -259,8 +261,9 @@ class NodeDouble:
         finally:
             self.bodies_closed += 1
 
-    async def list_objects(self, prefix: str, limit: int, after: str | None) -> Listing:
-        return await self.list(prefix, limit, after, False)
+    async def list_objects(self, prefix: str, limit: int, after: str | None) -> Objects:
+        page = await self.list(prefix, limit, after, False)
+        return Objects([summary_of(path, head) for path, head in page.items], page.next_after)
 
     async def list(
         self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool = False

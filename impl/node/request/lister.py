@@ -16,7 +16,7 @@ reports a path, nothing but a deletion can have been chosen: some node that answ
 import asyncio
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable
 from itertools import chain
 from math import ceil, sqrt
 from typing import Final
@@ -35,7 +35,7 @@ from impl.protocol.messages import State
 from impl.protocol.proposer import read_tally
 from impl.storage import packed
 from impl.storage.face import Lists
-from impl.summary import Summary
+from impl.summary import Summary, summary_of
 from impl.trace import Tracer
 
 _SYSTEM_END = SYSTEM_START + "\U0010ffff"
@@ -62,11 +62,16 @@ class Listing(msgspec.Struct, frozen=True):
 
 
 class Objects(msgspec.Struct, frozen=True):
-    """A `Listing` of objects, of which there may be only what lists show."""
+    """A `Listing` of objects, of which there is only what S3's lists show."""
 
-    items: Sequence[tuple[str, Head | Summary]]
+    items: list[Summary]
     next_after: str | None
     scans: tuple[str, ...] = ()
+
+
+def summarised(page: Listing) -> Objects:
+    """The same page; it must have no deleted paths."""
+    return Objects([summary_of(path, head) for path, head in page.items], page.next_after, page.scans)
 
 
 class _Page(msgspec.Struct, frozen=True):
@@ -154,18 +159,26 @@ class Lister:
         pages = await self._scan(scan, by_share=True)
         items = self._packed_alike(pages) if epoch == self._reply_epoch else None
         if items is None:
-            page = await self._merge(msgspec.structs.replace(scan, may_pack=False), (epoch, pages))
-            return Objects(page.items, page.next_after, page.scans)
+            return summarised(await self._merge_after(msgspec.structs.replace(scan, may_pack=False), epoch, pages))
         scans = tuple(page.rows.event for page in pages.values() if page.rows.event)
-        return Objects(items[:limit], items[limit - 1][0] if len(items) > limit else None, scans)
+        return Objects(items[:limit], items[limit - 1].path if len(items) > limit else None, scans)
 
-    def _packed_alike(self, pages: dict[str, _Page]) -> list[tuple[str, Summary]] | None:
+    def _packed_alike(self, pages: dict[str, _Page]) -> list[Summary] | None:
         """This node's objects, if all answers are packed, and have the same ballots (spec: MayList)."""
         own = pages[self._node_id].rows.packed if self._node_id in pages else None
         if own is None or len(pages) < self._quorum or not pages.keys() <= self._has_only_own:
             return None
         others = (page.rows.packed for page in pages.values())
-        return packed.objects(own) if all(each and each.ballots == own.ballots for each in others) else None
+        return packed.summaries(own) if all(each and each.ballots == own.ballots for each in others) else None
+
+    async def _merge_after(self, scan: wire.Scan, epoch: int, pages: dict[str, _Page]) -> Listing:
+        """Merge answers that may be packed. If this node's is, it has no heads, so its disk is read again."""
+        if self._node_id in pages and pages[self._node_id].rows.packed is not None:
+            _, own = await self._scan_at(self._node_id, scan, by_share=True)
+            if isinstance(own, AmberioError):
+                return await self._merge(scan)
+            pages = pages | {self._node_id: own}
+        return await self._merge(scan, (epoch, pages))
 
     async def _merge(self, scan: wire.Scan, first: tuple[int, dict[str, _Page]] | None = None) -> Listing:
         """A page of one path less than the scan asks for. `first` has answers to it, and their reply epoch."""

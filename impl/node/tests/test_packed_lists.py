@@ -5,8 +5,10 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest import mock
 
 import msgspec
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
@@ -15,14 +17,14 @@ from impl.errors import NotReady
 from impl.model import Head, ReplicaSet, Rows
 from impl.node.limits import Timing
 from impl.node.replica.replica import answer_scan
-from impl.node.request.lister import Lister, Listing, Objects
+from impl.node.request.lister import Lister, Listing, Objects, summarised
 from impl.node.tests.rig import seen_by
 from impl.node.tests.test_lister import NODE
 from impl.storage.face import Store
+from impl.storage.sqlite import entries
 from impl.storage.tests.engines import ENGINES, scratch, serving, slot
-from impl.storage.tests.rig import accepting, head, preparing
+from impl.storage.tests.rig import accepting, preparing
 from impl.storage.tests.test_conformance_pages import deleting
-from impl.summary import Summary
 from impl.trace import NoTrace
 
 STEPS = {"put": accepting, "delete": deleting, "promise": preparing}
@@ -31,10 +33,6 @@ writes = st.tuples(
     st.sampled_from(("b/1", "b/2", 'b/"\\', "b/é", "c/1")),
     st.sampled_from(((0, 1), (0, 1), (0, 1), (0, 1), (0,), (1,))),
 )
-
-
-def shown(page: Listing | Objects) -> object:
-    return [(path, each.etag, each.size_bytes, each.version_ids) for path, each in page.items], page.next_after
 
 
 async def lists(stores: list[Store], limit: int, forgets: bool = False) -> tuple[Objects, Listing, int]:
@@ -87,19 +85,18 @@ def test_a_list_of_objects_shows_what_the_general_list_does(
     steps: list[tuple[str, str, tuple[int, ...]]], limit: int, other: str
 ) -> None:
     objects, page, _ = asyncio.run(after(steps, limit, other))
-    assert shown(objects) == shown(page)
+    assert objects == summarised(page)
 
 
-def test_replicas_are_asked_once_whether_they_agree_or_not_and_heads_are_decoded_only_if_they_do_not() -> None:
-    for replicas, kind in (((0, 1), Summary), ((1,), Head)):
+@pytest.mark.parametrize(("replicas", "own_scans"), [((0, 1), 0), ((1,), 1)])
+def test_replicas_are_asked_once_whether_they_agree_or_not_and_heads_are_read_only_if_they_do_not(
+    replicas: tuple[int, ...], own_scans: int
+) -> None:
+    with mock.patch.object(entries, "with_heads", wraps=entries.with_heads) as with_heads:
         objects, _, scans = asyncio.run(after([("put", "b/1", (0, 1)), ("put", "b/1", replicas)], 5))
-        assert [type(each) for _, each in objects.items] == [kind] and scans == 1
+    assert len(objects.items) == 1 and scans == 1
+    assert with_heads.call_count == own_scans + 1, "one is for the general list"
 
 
 def test_packed_answers_from_before_a_disk_was_lost_are_not_counted() -> None:
     assert asyncio.run(after([("put", "b/1", (0, 1))], 5, forgets=True))[2] == 2
-
-
-def test_a_summary_has_the_first_fields_of_a_head() -> None:
-    assert Head.__struct_fields__[: len(Summary.__struct_fields__)] == Summary.__struct_fields__
-    assert msgspec.msgpack.decode(msgspec.msgpack.encode(head(3, None)), type=Summary).etag == "etag3"

@@ -137,6 +137,26 @@ DROP INDEX objects;
 """
 _OBJECTS: Final = "CREATE INDEX objects ON registers (path, deletion, accepted_round, accepted_node) WHERE deletion = 0"
 
+# With these in its index, a list of objects reads no row, and so no page for each object.
+_SUMMARIES: Final = """
+ALTER TABLE registers RENAME TO unsummarised;
+CREATE TABLE registers (
+    path TEXT PRIMARY KEY NOT NULL, slot INTEGER NOT NULL,
+    promised_round INTEGER NOT NULL, promised_node TEXT NOT NULL,
+    accepted_round INTEGER NOT NULL, accepted_node TEXT NOT NULL,
+    archived INTEGER NOT NULL, is_settled INTEGER NOT NULL,
+    unshipped_since_ms INTEGER, unshipped_bytes INTEGER, -- NULL: there is nothing to ship
+    set_aside BLOB, deletion INTEGER NOT NULL,
+    path_checksum BLOB NOT NULL, checksum BLOB NOT NULL, body_checksum BLOB, entry_checksum BLOB,
+    summary BLOB, summary_checksum BLOB, head BLOB, body BLOB
+);
+DROP INDEX objects;
+"""
+_OBJECTS_WITH_SUMMARIES: Final = """
+CREATE INDEX objects ON registers (path, deletion, accepted_round, accepted_node, summary, summary_checksum)
+    WHERE deletion = 0
+"""
+
 
 def _registers_only(connection: apsw.Connection) -> None:
     connection.execute(_REGISTERS)
@@ -187,11 +207,23 @@ def _with_delete_markers(connection: apsw.Connection) -> None:
 
 
 def _with_rowids(connection: apsw.Connection) -> None:
-    others = "SELECT sql FROM sqlite_master WHERE type = 'index' AND tbl_name = 'registers' AND name <> 'objects'"
-    indexes = [sql for (sql,) in connection.execute(others)]
+    indexes = _other_indexes(connection)
     connection.execute(_ROWIDS)
     rows.add_entry_checksums(connection)
     connection.execute(";".join(("DROP TABLE by_path", *indexes, _OBJECTS)))
+
+
+def _with_summaries(connection: apsw.Connection) -> None:
+    indexes = _other_indexes(connection)
+    connection.execute(_SUMMARIES)
+    rows.add_summaries(connection)
+    connection.execute(";".join(("DROP TABLE unsummarised", *indexes, _OBJECTS_WITH_SUMMARIES)))
+
+
+def _other_indexes(connection: apsw.Connection) -> list[str]:
+    """The statements that make the indexes of the registers, except `objects`."""
+    others = "SELECT sql FROM sqlite_master WHERE type = 'index' AND tbl_name = 'registers' AND name <> 'objects'"
+    return [str(sql) for (sql,) in connection.execute(f"{others} AND sql IS NOT NULL")]
 
 
 FORMATS: Final[tuple[Step, ...]] = (
@@ -205,6 +237,7 @@ FORMATS: Final[tuple[Step, ...]] = (
     _with_checked_pages,
     _with_delete_markers,
     _with_rowids,
+    _with_summaries,
 )
 """Each step makes the next format from the one before, starting with an empty file; within the caller's transaction."""
 FORMAT: Final = len(FORMATS)

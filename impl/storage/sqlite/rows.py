@@ -1,8 +1,9 @@
 """Registers as rows of the table `registers`, each with its own checksums.
 
-A row has a checksum of its path, one of all columns but the body, one of the body, and one of just what lists show
-(entries.py). Every load verifies what it uses. A register whose row has changed is lost to this node, which must not
-vote on what is left of it: spec/tla/Healing.tla, Rejoin.
+A row has a checksum of its path, one of all columns but the body, one of the body, and one each of the head and the
+summary as lists read them (entries.py). Every load verifies what it uses. A register whose row has changed is lost to
+this node, which must not vote on what is left of it: spec/tla/Healing.tla, Rejoin. Only the summary is a mere copy: if
+it has changed, lists read the head.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -15,10 +16,11 @@ import xxhash
 from impl.model import Ballot, Head, Register, SetAside
 from impl.storage.engine import RottenRow, RottenRows
 from impl.storage.listing import MARKER, TOMBSTONE, deletion_of, without_body
+from impl.summary import summary_of
 
 Row = tuple[Any, ...]
 """The columns of a register in the order of the table (migrate.py)."""
-_PLACES: Final = [f"?{number}" for number in range(1, 19)]
+_PLACES: Final = [f"?{number}" for number in range(1, 21)]
 _KEPT_MARK: Final = (
     "(SELECT deletion FROM registers WHERE ?12 > 0 AND path = ?1 AND accepted_round = ?5 AND accepted_node = ?6 "
     "AND deletion = ?12 + 2)"
@@ -45,6 +47,7 @@ It has no checksum, as it is also updated by itself.
 """
 
 _encode = msgspec.msgpack.Encoder().encode
+_encode_json = msgspec.json.Encoder().encode
 _decode_head = msgspec.msgpack.Decoder(Head).decode
 _decode_unread = msgspec.msgpack.Decoder(
     msgspec.defstruct(
@@ -86,8 +89,21 @@ def row_of(path: str, slot: int, register: Register, is_tiered: bool = False) ->
         path, slot, promised.round, promised.node, accepted.round, accepted.node,
         register.archived, register.is_settled, since_ms, size_bytes,
         set_aside, deletion_of(register),
-        _hash(name), checksum, body_checksum, entry_checksum(path, accepted, encoded), encoded, body,
+        _hash(name), checksum, body_checksum, entry_checksum(path, accepted, encoded),
+        *summary_columns(path, register), encoded, body,
     )  # fmt: skip
+
+
+def summary_columns(path: str, register: Register) -> tuple[bytes | None, bytes | None]:
+    """An object's summary, and the checksum of that and the accepted ballot; both None if there is no object.
+
+    The column has the fields after the path, in JSON without brackets, for SQLite to put between path and ballot.
+    """
+    head, accepted = register.head, register.accepted
+    if head is None or head.deleted or not accepted:
+        return None, None
+    fields = msgspec.structs.astuple(summary_of(path, head))
+    return _encode_json(fields[1:])[1:-1], _hash(_encode_json((*fields, accepted.round, accepted.node)))
 
 
 def entry_checksum(path: str, accepted: Ballot, head: bytes | None) -> bytes:
@@ -137,7 +153,7 @@ def whole(row: Sequence[Any]) -> tuple[str, Register]:
 
 def lost_row(path: bytes, slot: int) -> Row:
     """A placeholder for a register of which only the path is known; it fails verification whenever it is loaded."""
-    return path, slot, 0, b"", 0, b"", 0, 0, None, None, None, 0, _hash(path), b"", None, None, None, None
+    return path, slot, 0, b"", 0, b"", 0, 0, None, None, None, 0, _hash(path), b"", *[None] * 6
 
 
 def _rotten(row: Sequence[Any]) -> RottenRow:
@@ -232,3 +248,19 @@ def add_entry_checksums(connection: apsw.Connection) -> None:
     connection.execute(
         f"INSERT INTO registers SELECT {', '.join(before)}, checksum_of({WITHOUT_BODY}), head, body FROM by_path"
     )
+
+
+def add_summaries(connection: apsw.Connection) -> None:
+    """Copy the table `unsummarised` of format 10; within the caller's transaction. Rotten rows get no summary."""
+
+    def column_of(number: Any, *row: Any) -> bytes | None:
+        try:
+            column: bytes | None = summary_columns(*unbodied(row, with_older=False))[number]
+        except RottenRows:
+            return None
+        return column
+
+    connection.create_scalar_function("column_of", column_of, deterministic=True)
+    *before, _, _ = (name for _, name, *_ in connection.execute("PRAGMA table_info(unsummarised)"))
+    added = f"column_of(0, {WITHOUT_BODY}), column_of(1, {WITHOUT_BODY})"
+    connection.execute(f"INSERT INTO registers SELECT {', '.join(before)}, {added}, head, body FROM unsummarised")

@@ -38,6 +38,15 @@ class _Bounds(msgspec.Struct, frozen=True):
     bytes_max: int
     may_skip: bool
 
+    @property
+    def fits_in_bulk(self) -> bool:
+        return self.limit * entries.HEAD_BYTES_MAX <= self.bytes_max
+
+    def of_objects(self) -> tuple[str, entries.Arguments]:
+        """The query of the objects in the range, from FROM on, and its arguments."""
+        rows = f"FROM registers INDEXED BY objects WHERE deletion = 0 AND {self.where} ORDER BY path LIMIT ?"
+        return rows, (*self.arguments, self.limit)
+
 
 def scan(
     connection: apsw.Connection,
@@ -65,13 +74,12 @@ def scan(
     if with_tombstones:
         return _rows(connection, bounds)
     with connection:  # one snapshot for all queries
-        objects = _objects(connection, bounds, with_heads)
-        if objects.packed is not None:
+        objects = _packed(connection, bounds, with_heads) if may_pack or not with_heads else None
+        if objects is not None and may_pack:
             until = objects.end if objects.has_more else None
-            if may_pack and not _deletions(connection, bounds, until, "> 0").deletions:
+            if not _deletions(connection, bounds, until, "> 0").deletions:
                 return objects
-            objects = Rows(packed.registers(objects.packed, with_older=with_older), objects.has_more)
-        pages = [objects]
+        pages = [_objects(connection, bounds) if objects is None or with_heads else packed.unpacked(objects)]
         if with_older:
             markers = f"deletion IN ({MARKER}, {AGREED[MARKER]})"
             pages.append(_rows(connection, bounds, "INDEXED BY markers", markers))
@@ -82,15 +90,22 @@ def scan(
     return merged([found, deletions], limit)
 
 
-def _objects(connection: apsw.Connection, bounds: _Bounds, with_heads: bool) -> Rows:
-    rows = f"FROM registers INDEXED BY objects WHERE deletion = 0 AND {bounds.where} ORDER BY path LIMIT ?"
-    read = entries.with_heads if with_heads else entries.without_heads
-    fits = bounds.limit * entries.HEAD_BYTES_MAX <= bounds.bytes_max
-    found = read(connection, rows, (*bounds.arguments, bounds.limit)) if fits else None
+def _packed(connection: apsw.Connection, bounds: _Bounds, with_heads: bool) -> Rows | None:
+    read = entries.with_summaries if with_heads else entries.with_ballots
+    found = read(connection, *bounds.of_objects()) if bounds.fits_in_bulk else None
     if found is None:
-        return _rows(connection, bounds, "INDEXED BY objects", "deletion = 0")
+        return None
     page, count = found
     return Rows([], count >= bounds.limit, packed=page if count else None)
+
+
+def _objects(connection: apsw.Connection, bounds: _Bounds) -> Rows:
+    found = entries.with_heads(connection, *bounds.of_objects()) if bounds.fits_in_bulk else None
+    if found is None:
+        return _rows(connection, bounds, "INDEXED BY objects", "deletion = 0")
+    if not bounds.with_older and any(register.head and register.head.older for _, register in found):
+        found = [(path, without_older(register)) for path, register in found]
+    return Rows(found, len(found) >= bounds.limit)
 
 
 def _rows(connection: apsw.Connection, bounds: _Bounds, index: str = "", only: str = "TRUE") -> Rows:

@@ -23,8 +23,9 @@ from impl.model import (
 from impl.storage.engine import Batch, DiskState, Engine, Loaded, Put, Scan, View
 from impl.storage.listing import MARKER, SCAN_BYTES_MAX, TOMBSTONE, deletion_of, without_body, without_older
 from impl.storage.membership import Disk
-from impl.storage.packed import unpacked
+from impl.storage.packed import summaries, unpacked
 from impl.storage.tests.rig import head
+from impl.summary import summary_of
 
 PATHS: Final = ("/u/x", "a", "a.rec", "a.rec/b", "a/", "a/../b", "a/b", "b" * 300, "é%2F\n", "\U0001f600")
 IMPORTS: Final = (("a", "e/1", 1), ("1/a", "e", 1), ("a", "e/1", 2))
@@ -118,7 +119,7 @@ def answers(engine: Engine, view: View) -> Answers:
         found["archive", page] = view.unsettled(*page), view.set_aside(*page)
     for scan in SCANS:
         listed, last = view.scan(scan)
-        found[scan] = _certain(unpacked(listed) if scan.may_pack else listed, scan), last
+        found[scan] = _certain(listed, scan), last
     return found
 
 
@@ -126,14 +127,17 @@ def _without_zeros(state: DiskState) -> DiskState:
     return _replace(state, numbers={key: value for key, value in state.numbers.items() if value})
 
 
-def _certain(rows: Rows, scan: Scan) -> Rows:
+def _certain(rows: Rows, scan: Scan) -> object:
     """Only what a scan must have of its registers."""
     if scan.with_tombstones:
         return rows
-    kept = [
-        (path, Register(accepted=at.accepted, head=at.head if scan.with_heads else None)) for path, at in rows.registers
+    shown: list[object] = [
+        summary_of(path, at.head) if scan.may_pack and at.head else at.head for path, at in rows.registers
     ]
-    return _replace(rows, registers=kept)
+    if rows.packed is not None:
+        shown, rows = list(summaries(rows.packed)), unpacked(rows)
+    kept = [(path, Register(accepted=at.accepted)) for path, at in rows.registers]
+    return _replace(rows, registers=kept), shown if scan.with_heads else None
 
 
 class Model(msgspec.Struct, frozen=True):

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from impl.errors import ConfigError, DiskFull
 from impl.model import NO_BALLOT, Applied, Ballot, Head, PartRef, Register, slot_of
-from impl.storage import lives
+from impl.storage import lives, packed
 from impl.storage.sqlite import database, migrate, scans
 from impl.storage.sqlite.rows import row_of
 from impl.storage.tests.old import make_old, old_registers, old_rows
@@ -35,6 +35,8 @@ def assert_all_there(connection: apsw.Connection, registers: dict[str, Register]
     for path, register in registers.items():
         assert database.read_all(connection, [path]) == {path: register}
     assert [path for path, _ in scans.scan(connection, "", None, 1000).registers] == sorted(registers)
+    page = scans.scan(connection, "s", None, 1000, with_tombstones=False, may_pack=True).packed
+    assert page is not None and [summary.etag for summary in packed.summaries(page)] == ["e"]
     deleted = [path for path, register in sorted(registers.items()) if register.is_tombstone]
     assert [path for path, _ in scans.fresh_deletions(connection, "", 1000)] == deleted, "so lists need not read them"
     assert database.read_state(connection).number("incarnation") == 7

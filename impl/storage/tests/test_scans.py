@@ -1,7 +1,7 @@
 """Lists read what there is to list: deletions that are agreed on cost them nothing, and nothing else is passed over."""
 
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import apsw
 import msgspec
@@ -10,9 +10,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from impl.model import Ballot, Register, Rows, Version
+from impl.storage import packed
+from impl.storage.engine import RottenRows
 from impl.storage.sqlite import database, scans
 from impl.storage.sqlite.rows import PUT, row_of
 from impl.storage.tests.rig import head
+from impl.summary import Summary, summary_of
 
 AT: Final = Ballot(3, "n1")
 OLDER: Final = (Version(1, False, "e1", 1, "text/plain", 0, None, (), ()),)
@@ -97,3 +100,58 @@ def test_a_page_reads_no_more_for_deletions_beside_it_that_are_agreed_on() -> No
         assert beside <= alone + 10
         fresh, page = steps_of(filled([(kind, False)] * 500 + objects), with_older)
         assert len(page.deletions) == 500 and fresh > beside + 500
+
+
+def summaries_in(connection: apsw.Connection) -> list[Summary] | None:
+    """The packed page of all objects; None if it is not packed."""
+    page = scans.scan(connection, "", None, 100, with_tombstones=False, may_pack=True).packed
+    return None if page is None else packed.summaries(page)
+
+
+texts = st.text(st.characters(codec="utf-8"), min_size=1, max_size=6)
+
+
+@settings(max_examples=100, deadline=None)
+@given(st.dictionaries(texts, texts, min_size=1, max_size=5))
+def test_objects_are_packed_whatever_their_names(etags: dict[str, str]) -> None:
+    heads = {path: msgspec.structs.replace(HEADS["versioned"] or OBJECT, etag=etag) for path, etag in etags.items()}
+    connection = database.open_database(Path(":memory:"))
+    connection.executemany(PUT, [row_of(path, 1, Register(AT, AT, each)) for path, each in heads.items()])
+    assert summaries_in(connection) == [summary_of(path, heads[path]) for path in sorted(heads)]
+
+
+def test_a_packed_page_reads_no_row() -> None:
+    connection = filled([("object", False)] * 3)
+    queries: list[tuple[str, Any]] = []
+
+    def note(_: apsw.Cursor, query: str, arguments: Any) -> bool:
+        if query.startswith("SELECT"):
+            queries.append((query, arguments))
+        return True
+
+    connection.exec_trace = note
+    assert summaries_in(connection)
+    connection.exec_trace = None
+    plans = [step for query, given in queries for *_, step in connection.execute(f"EXPLAIN QUERY PLAN {query}", given)]
+    assert ["COVERING INDEX" in step for step in map(str, plans) if "registers" in step] == [True, True]
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        "summary = CAST(replace(summary, '3', '4') AS BLOB)",
+        "summary = NULL",
+        "summary_checksum = NULL",
+        "accepted_round = 2",
+        "accepted_node = 'n2'",
+        "path = path || 'x'",
+    ],
+)
+def test_a_page_with_a_rotten_entry_is_not_packed(change: str) -> None:
+    connection = filled([("object", False)] * 3)
+    connection.execute(f"UPDATE registers SET {change} WHERE path = '00001'")
+    if change.startswith("summary"):
+        assert summaries_in(connection) is None, "its head is still there"
+    else:
+        with pytest.raises(RottenRows):
+            summaries_in(connection)

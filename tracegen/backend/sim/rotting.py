@@ -65,18 +65,24 @@ def page_of(connection: apsw.Connection, table: str) -> range:
 
 
 def rot_database(connection: apsw.Connection, seed: str) -> int:
-    """Flip a bit in the head or body of up to ROWS_MAX rows, chosen by the seed. Returns the number of rows.
+    """Flip a bit in the head or body of up to ROWS_MAX rows, and in most of their summaries. Returns how many rows.
 
     Simulated disks have no page checksums: the rows' own checksums detect it.
     """
     execute = connection.execute
-    draw = random.Random(seed)
+    draw, of_summary = random.Random(seed), random.Random(f"{seed}/summaries")
     paths = [path for (path,) in execute("SELECT path FROM registers WHERE head IS NOT NULL ORDER BY path")]
     chosen = draw.sample(paths, min(ROWS_MAX, len(paths)))
     for path in chosen:
-        ((head, body),) = execute("SELECT head, body FROM registers WHERE path = ?", (path,))
+        ((summary, head, body),) = execute("SELECT summary, head, body FROM registers WHERE path = ?", (path,))
         column, found = ("body", body) if body and draw.random() < 0.7 else ("head", head)
-        rotten = bytearray(found)
-        rotten[draw.randrange(len(rotten))] ^= 1 << draw.randrange(8)
-        execute(f"UPDATE registers SET {column} = ? WHERE path = ?", (bytes(rotten), path))
+        execute(f"UPDATE registers SET {column} = ? WHERE path = ?", (_flipped(found, draw), path))
+        if summary and (of_summary.random() < 0.5 or column == "head"):
+            execute("UPDATE registers SET summary = ? WHERE path = ?", (_flipped(summary, of_summary), path))
     return len(chosen)
+
+
+def _flipped(found: bytes, draw: random.Random) -> bytes:
+    rotten = bytearray(found)
+    rotten[draw.randrange(len(rotten))] ^= 1 << draw.randrange(8)
+    return bytes(rotten)

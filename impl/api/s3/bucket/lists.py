@@ -13,7 +13,7 @@ from impl.api.s3.wire import metadata, shapes, xml
 from impl.api.s3.wire.errors import InvalidArgument
 from impl.api.versions import spelled
 from impl.model import Head, Version
-from impl.summary import Summary
+from impl.summary import Summary, attributes_in
 
 Versions = Sequence[tuple[str, "Listed"]]
 VERSION_PATHS_MAX: Final = 100
@@ -27,10 +27,10 @@ class Listed(msgspec.Struct, frozen=True):
     is_latest: bool
 
 
-class HeadPage(msgspec.Struct, frozen=True):
+class SummaryPage(msgspec.Struct, frozen=True):
     """A page of a bucket's keys."""
 
-    items: list[tuple[str, Head | Summary]]
+    items: list[tuple[str, Summary]]
     next_after: str | None
 
 
@@ -145,14 +145,14 @@ class Lists:
             )
         )
 
-    def _source(self, bucket: str) -> listing.Source[Head | Summary]:
+    def _source(self, bucket: str) -> listing.Source[Summary]:
         start = object_path(bucket, "")
         skipped = len(start)
 
-        async def source(prefix: str, after: str | None, limit: int) -> HeadPage:
+        async def source(prefix: str, after: str | None, limit: int) -> SummaryPage:
             page = await self._node.list_objects(start + prefix, limit, None if after is None else start + after)
-            items = [(path[skipped:], head) for path, head in page.items]
-            return HeadPage(items, None if page.next_after is None else page.next_after[skipped:])
+            items = [(summary.path[skipped:], summary) for summary in page.items]
+            return SummaryPage(items, None if page.next_after is None else page.next_after[skipped:])
 
         return source
 
@@ -169,23 +169,14 @@ class Lists:
         return source
 
 
-def object_entries(items: Sequence[tuple[str, Head | Summary]], who: shapes.Owner | None) -> list[shapes.ObjectEntry]:
+def object_entries(items: Sequence[tuple[str, Summary]], who: shapes.Owner | None) -> list[shapes.ObjectEntry]:
     """What a page shows of these objects; with their owner, if `who` is given."""
-    return [_entry(key, head, who) for key, head in items]
-
-
-def _entry(key: str, head: Head | Summary, who: shapes.Owner | None) -> shapes.ObjectEntry:
-    storage_class, algorithm, checksum_type = metadata.as_listed(head.attributes)
-    return shapes.ObjectEntry(
-        key,
-        head.updated_at_ms,
-        head.etag or "",
-        head.size_bytes,
-        storage_class,
-        who,
-        algorithm,
-        checksum_type,
-    )
+    shown = {labels: metadata.as_listed(attributes_in(labels)) for labels in {each.labels for _, each in items}}
+    return [
+        shapes.ObjectEntry(key, each.updated_at_ms, each.etag, each.size_bytes, storage, who, algorithm, kind)
+        for key, each in items
+        for storage, algorithm, kind in (shown[each.labels],)
+    ]
 
 
 def _newest_first(head: Head) -> Versions:

@@ -49,6 +49,7 @@ from impl.doors import Clock
 from impl.logtier.settings import UPLOAD_ID_END
 from impl.model import UPLOAD_PARTS_START, Attributes, Head, PartRef, Stored
 from impl.protocol.change import NO_CONDITION, Condition
+from impl.summary import CHECKSUM_TYPE
 
 OBJECT_BYTES_MAX: Final = 5 * 1024**4
 _PAGE: Final = 1000
@@ -124,11 +125,7 @@ class Multipart:
         except NoSuchBucket:  # it was deleted meanwhile, perhaps before it could take this upload with it
             await self.registers.end(upload_path(call.bucket, call.key, upload_id))
             raise
-        headers = (
-            ()
-            if kind is None
-            else (("x-amz-checksum-algorithm", kind[0].value), (metadata.CHECKSUM_TYPE, kind[1].value))
-        )
+        headers = () if kind is None else (("x-amz-checksum-algorithm", kind[0].value), (CHECKSUM_TYPE, kind[1].value))
         document = xml.new_upload(shapes.NewUpload(call.bucket, call.key, upload_id))
         about = encryption_headers(call, key) + state_headers.of_upload(call, self._clock.now_ms())
         return xml_answer(document, headers + about)

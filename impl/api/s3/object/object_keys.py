@@ -1,7 +1,6 @@
 """Finds the data key for an S3 request, from its headers, its bucket's default, and the object's envelope."""
 
 from collections.abc import Iterable
-from typing import Final
 
 from msgspec.structs import replace
 
@@ -13,8 +12,7 @@ from impl.api.s3.call import Call, write_id_of
 from impl.api.s3.wire import sse
 from impl.api.s3.wire.errors import AccessDenied, InvalidArgument, InvalidRequest
 from impl.model import ENVELOPE, STORED_BYTES, Attributes, Head, Stored
-
-_CHECKSUMS: Final = "x-amz-checksum-"
+from impl.summary import CHECKSUM_START
 
 
 class ObjectKeys:
@@ -56,7 +54,7 @@ class ObjectKeys:
 
     async def enveloped(self, key: DataKey, stored: Stored, attributes: Attributes) -> tuple[Stored, Attributes]:
         """A body and its attributes as the head of an encrypted version has them."""
-        private = tuple(pair for pair in attributes if key.hides_digests and pair[0].startswith(_CHECKSUMS))
+        private = tuple(pair for pair in attributes if key.hides_digests and pair[0].startswith(CHECKSUM_START))
         envelope = replace(key.envelope, private=key.hidden(private))
         sealed = await self.encryption.attributes(envelope, [(WHOLE, stored.size_bytes)])
         public = (pair for pair in attributes if pair not in private)

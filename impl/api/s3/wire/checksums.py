@@ -19,6 +19,7 @@ import msgspec
 from awscrt import checksums as crt
 
 from impl.api.s3.wire.errors import BadDigest, InvalidDigest, InvalidRequest
+from impl.summary import CHECKSUM_START
 
 Piece = bytes | bytearray | memoryview
 
@@ -32,7 +33,7 @@ class Algorithm(StrEnum):
 
     @property
     def header(self) -> str:
-        return f"{_HEADER}{self.value.lower()}"
+        return f"{CHECKSUM_START}{self.value.lower()}"
 
     @property
     def size_bytes(self) -> int:
@@ -88,7 +89,6 @@ class _Crc:
         return self._crc.to_bytes(self._size_bytes, "big")
 
 
-_HEADER: Final = "x-amz-checksum-"
 _NOT_CHECKSUMS: Final = frozenset({"x-amz-checksum-algorithm", "x-amz-checksum-type", "x-amz-checksum-mode"})
 _SDK_ALGORITHM: Final = "x-amz-sdk-checksum-algorithm"
 _PARTS: Final = re.compile(r"(.*)-([1-9][0-9]{0,4})")
@@ -275,16 +275,16 @@ def multipart_etag(part_md5s: Sequence[bytes]) -> str:
 
 def is_about_checksum(name: str) -> bool:
     """Does this header declare a checksum or its algorithm?"""
-    return name == _SDK_ALGORITHM or name.startswith(_HEADER)
+    return name == _SDK_ALGORITHM or name.startswith(CHECKSUM_START)
 
 
 def _is_checksum(name: str) -> bool:
-    return name.startswith(_HEADER) and name not in _NOT_CHECKSUMS
+    return name.startswith(CHECKSUM_START) and name not in _NOT_CHECKSUMS
 
 
 def _algorithm_of(header: str) -> Algorithm:
     try:
-        return Algorithm(header.removeprefix(_HEADER).upper())
+        return Algorithm(header.removeprefix(CHECKSUM_START).upper())
     except ValueError:
         raise InvalidRequest(
             f"The algorithm type you specified in {header[:80]} header is invalid. Use one of {', '.join(Algorithm)}."

@@ -20,11 +20,11 @@ from impl.api.s3.wire.errors import (
 from impl.api.s3.wire.shapes import Tag
 from impl.api.s3.wire.tags import tags_of_header
 from impl.model import STATE_START, Attributes
+from impl.summary import CHECKSUM_TYPE, STORAGE_CLASS
 
 CONTENT_TYPE_DEFAULT: Final = "binary/octet-stream"
 USER_METADATA_BYTES_MAX: Final = 2048
 _USER: Final = "x-amz-meta-"
-_STORAGE_CLASS: Final = "x-amz-storage-class"
 _KEPT: Final = (
     "cache-control",
     "content-disposition",
@@ -40,7 +40,6 @@ _ACL: Final = "x-amz-acl"
 _TAGGING: Final = "x-amz-tagging"
 _PART_SIZES: Final = "part-sizes"
 _NOT_SHOWN: Final = frozenset({_PART_SIZES, _ACL, _TAGGING})
-CHECKSUM_TYPE: Final = "x-amz-checksum-type"
 TAGGING_COUNT: Final = "x-amz-tagging-count"
 _TAGGING_DIRECTIVE: Final = "x-amz-tagging-directive"
 _ALGORITHMS: Final = {algorithm.header: algorithm for algorithm in Algorithm}
@@ -103,10 +102,10 @@ def of_request(headers: Mapping[str, str], acl: Acl = PRIVATE) -> Attributes:
     kept = [pair for pair in kept if pair[0] != "content-encoding"]
     if encoding:
         kept.append(("content-encoding", encoding))
-    if (storage_class := headers.get(_STORAGE_CLASS, "STANDARD")) != "STANDARD":
+    if (storage_class := headers.get(STORAGE_CLASS, "STANDARD")) != "STANDARD":
         if storage_class not in _STORAGE_CLASSES:
             raise InvalidStorageClass(StorageClassRequested=storage_class[:80])
-        kept.append((_STORAGE_CLASS, storage_class))
+        kept.append((STORAGE_CLASS, storage_class))
     user = [(name, value) for name, value in headers.items() if name.startswith(_USER)]
     size_bytes = sum(len(name) - len(_USER) + len(value) for name, value in user)
     if size_bytes > USER_METADATA_BYTES_MAX:
@@ -176,7 +175,7 @@ def as_listed(attributes: Attributes) -> tuple[str, Algorithm | None, ChecksumTy
             algorithm, kind = _ALGORITHMS[name], kind or _TYPES["COMPOSITE" if "-" in value else "FULL_OBJECT"]
         elif name == CHECKSUM_TYPE:
             kind = _TYPES[value]
-        elif name == _STORAGE_CLASS:
+        elif name == STORAGE_CLASS:
             storage = value
     return storage, algorithm, kind if algorithm else None
 

@@ -15,12 +15,12 @@ from impl.api.s3.wire.checksums import Algorithm, Checksum, ChecksumType, Declar
 from impl.api.s3.wire.errors import BadDigest, InvalidPart, InvalidRequest
 from impl.api.s3.wire.shapes import CompletePart
 from impl.model import STATE_START, Attributes, Head
+from impl.summary import CHECKSUM_TYPE
 
 _KIND: Final = "upload-checksum"
 _OF_PARTS: Final = STATE_START + "part-checksums"
 OF_PARTS_BYTES_MAX: Final = 16 * 1024
 """The most that the checksums of parts may add to a head, which every list reads: 1,820 of CRC32, 364 of SHA256."""
-_TYPE: Final = "x-amz-checksum-type"
 
 
 class Kind(msgspec.Struct, frozen=True):
@@ -95,7 +95,7 @@ def whole(
     """
     if kind.type is ChecksumType.COMPOSITE:
         _require_checksums(kind, listed)
-    if headers.get(_TYPE, kind.type).strip().upper() != kind.type:
+    if headers.get(CHECKSUM_TYPE, kind.type).strip().upper() != kind.type:
         raise InvalidRequest(
             f"The upload was created using the {kind.type} checksum mode. The complete request must use the same "
             "checksum mode."

@@ -1,0 +1,25 @@
+"""A summary has all that lists show of an object's attributes, and no more."""
+
+from hypothesis import given
+from hypothesis import strategies as st
+from msgspec.structs import replace
+
+from impl.api.s3.wire.checksums import Algorithm, ChecksumType
+from impl.api.s3.wire.metadata import as_listed
+from impl.model import Attributes
+from impl.storage.tests.rig import head
+from impl.summary import CHECKSUM_TYPE, STORAGE_CLASS, attributes_in, summary_of
+
+pairs = st.one_of(
+    st.tuples(st.sampled_from([algorithm.header for algorithm in Algorithm]), st.sampled_from(("AAAA==", "BBBB==-3"))),
+    st.tuples(st.just(CHECKSUM_TYPE), st.sampled_from([kind.value for kind in ChecksumType])),
+    st.tuples(st.just(STORAGE_CLASS), st.sampled_from(("STANDARD_IA", "GLACIER_IR"))),
+    st.tuples(st.sampled_from(("x-amz-meta-note", ":envelope")), st.just("private")),
+)
+
+
+@given(st.lists(pairs, max_size=4).map(tuple))
+def test_lists_show_the_same_of_a_summary_as_of_its_head(attributes: Attributes) -> None:
+    labels = summary_of("key", replace(head(1, None), attributes=attributes)).labels
+    assert as_listed(attributes_in(labels)) == as_listed(attributes)
+    assert "private" not in labels and "AAAA" not in labels
