@@ -113,13 +113,25 @@ def test_an_s3_request_is_one_round_trip(tapped: Tapped, operation: str, argumen
     assert renewals < 2 * REPEATS, "each request has read its bucket"
 
 
-def test_a_part_that_is_sent_again_is_three_round_trips(tapped: Tapped) -> None:
-    """Its upload is read before the write, and again after it, as it may have ended meanwhile."""
+def test_a_part_is_one_round_trip(tapped: Tapped) -> None:
+    """Its upload is read before the write and again after it, but under a lease."""
     s3 = tapped.nodes.client()
     s3.create_bucket(Bucket="trips")
     part = OBJECT | {"UploadId": s3.create_multipart_upload(**OBJECT)["UploadId"], "PartNumber": 1}
     s3.upload_part(**part)
     tapped.frames()
+    before = tapped.leased_reads()
     for _ in range(REPEATS):
         s3.upload_part(**part)
-    assert tapped.frames()["ask"] == 3 * 2 * REPEATS
+    assert tapped.frames()["ask"] == 2 * REPEATS
+    assert tapped.leased_reads() - before < 2 * REPEATS, "each part has read its upload"
+
+
+def test_a_node_with_the_lease_of_an_upload_refuses_parts_once_another_has_aborted_it(tapped: Tapped) -> None:
+    s3 = tapped.nodes.client()
+    s3.create_bucket(Bucket="trips")
+    upload = OBJECT | {"UploadId": s3.create_multipart_upload(**OBJECT)["UploadId"]}
+    s3.upload_part(**upload, PartNumber=1)
+    tapped.nodes.client("n2").abort_multipart_upload(**upload)
+    with pytest.raises(s3.exceptions.NoSuchUpload):
+        s3.upload_part(**upload, PartNumber=2)

@@ -13,7 +13,7 @@ import msgspec
 RECORD = struct.Struct("!I16s")
 HEADER = struct.Struct("!IIB")
 NAMES = {1: "ask", 2: "answer", 3: "scan", 4: "rows", 5: "put_part", 6: "stored", 7: "get_part", 8: "part_follows"}
-LEASED = ("/b/", "/c/")
+LEASED = ("/b/", "/c/", "/u/")
 
 
 class Wiretap:

@@ -195,8 +195,8 @@ MEANINGS: Final = {
         "lame_duck_s": "seconds that a node still serves after SIGTERM while its health check answers 503",
         "drain_s": "seconds that it then waits for requests to finish",
         "request_s": "seconds that a request may wait for its quorum, or for memory",
-        "read_leases": "read buckets and identities from memory under a lease; false costs round trips, and assumes "
-        "nothing about the rate of this node's clock ([why](decisions.md))",
+        "read_leases": "read buckets, identities and uploads from memory under a lease; false costs round trips, "
+        "and assumes nothing about the rate of this node's clock ([why](decisions.md))",
         "cache_bytes": "memory for cached heads",
         "unread_bytes_max": "memory for bodies that have arrived and wait",
         "uploads_bytes_max": "memory for uploads under way",

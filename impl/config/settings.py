@@ -91,7 +91,7 @@ class Limits(HttpLimits, frozen=True):
     it then waits for requests to finish (impl/server/stopping.py). `request_s` is how long a write or read may wait for
     its quorum, or for memory; `cache_bytes` bounds the registers kept in memory, `uploads_bytes_max` and
     `downloads_bytes_max` bodies above 64 KiB while they are on their way. Without `read_leases`, each request reads its
-    bucket and its identity from a quorum (impl/node/request/read_leases.py).
+    bucket, identity and upload from a quorum (impl/node/request/read_leases.py).
     """
 
     lame_duck_s: float = 0.0

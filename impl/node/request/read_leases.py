@@ -1,4 +1,4 @@
-"""Reads buckets and other control registers from memory while a quorum of their replicas allows it. Spec: Leases.tla.
+"""Reads buckets, uploads and control registers from memory while a quorum of replicas allows it. Spec: Leases.tla.
 
 Such a read is linearizable like any other, and costs no message. A lease that is in use is renewed in the background.
 Without one, a read asks the replicas as usual. Their side is `impl/node/replica/grants.py`.
