@@ -233,7 +233,7 @@ MEANINGS: Final = {
         "parts_every_s": "seconds between two searches for bodies that are missing, damaged or not needed",
         "parts_grace_s": "seconds that an unreferenced body is kept; no upload may take longer",
         "scrub_bytes_per_s": "how fast bodies are read and checked",
-        "scrub_row_bytes_per_s": "how fast database rows are read and checked",
+        "scrub_row_bytes_per_s": "how fast database rows are read and checked; each counts as 1 KiB at least",
         "tombstone_grace_s": "seconds that a deletion is remembered at least",
         "tombstones_every_s": "seconds between two searches for deletions that can be forgotten",
     },

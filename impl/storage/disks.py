@@ -40,7 +40,7 @@ from impl.storage.metrics import StoreMetrics
 from impl.storage.slotlets import Slotlet
 from impl.storage.steps import Answer, Committed, Decide, Done, Found, Recover
 from impl.storage.store import RegisterStore
-from impl.storage.walks import Checked, WithParts
+from impl.storage.walks import Checked, WithParts, together
 from impl.trace import Tracer
 
 log = structlog.get_logger(__name__)
@@ -371,12 +371,13 @@ class Disks(Collector):
 
     async def check_page(self, after: str, limit: int) -> Checked:
         """Check the next rows of all disks in service; some may be checked, and counted, twice."""
-        pages = await asyncio.gather(*(store.check_page(after, limit) for store in self._serving()))
-        return Checked(
-            [row for page in pages for row in page.intact],
-            [row for page in pages for row in page.rotten],
-            min((page.next_after for page in pages if page.next_after is not None), default=None),
-        )
+        return together(await asyncio.gather(*(store.check_page(after, limit) for store in self._serving())))
+
+    async def tombstones(self, after: str, limit: int) -> Checked:
+        """The next tombstones on all disks in service, each in one page only."""
+        page = together(await asyncio.gather(*(store.tombstones(after, limit) for store in self._serving())))
+        end = page.next_after
+        return Checked([row for row in page.intact if end is None or row.path <= end], page.rotten, end)
 
     async def check_file(self, first: int, count: int) -> int:
         """Check pages of the databases of all disks in service; returns the most pages read from one of them."""

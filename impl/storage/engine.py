@@ -161,6 +161,10 @@ class View(Protocol):
         """The next `limit` rows after a path. Bodies are read and verified only if asked for."""
         ...
 
+    def tombstones(self, after: str, limit: int) -> list[Loaded | RottenRow]:
+        """Like `page`, but only tombstones. No other row is read."""
+        ...
+
     def of_slot(self, slot: int) -> list[tuple[str, Register]]:
         """The registers of one slot, without bodies, in order."""
         ...

@@ -165,6 +165,10 @@ class ReplicaState(Registers, Lists, Health, Protocol):
         """The heads of a slot whose path's hash begins with one of `prefixes`."""
         ...
 
+    async def tombstones(self, after: str, limit: int) -> Checked:
+        """The next `limit` tombstones after a path, as of the last commit. Rotten ones are repaired."""
+        ...
+
 
 class ArchiveQueue(Registers, Protocol):
     """What is still to be done for the archive. The registers themselves are the queue, and as durable as they are."""

@@ -96,6 +96,11 @@ class Queries(OpenedDisk):
         self.found_rotten(checked.rotten)
         return checked
 
+    async def tombstones(self, after: str, limit: int) -> Checked:
+        page = await self._ask_reader(lambda view: walks.tombstones(view, after, limit))
+        self.found_rotten(page.rotten)
+        return page
+
     async def check_file(self, first: int, count: int) -> int:
         check = partial(self.engine.check_file, first, count)
         read, is_right = await self._ask_reader(lambda _: check())

@@ -24,6 +24,15 @@ class Checked(msgspec.Struct, frozen=True):
         return sum(row.size_bytes for row in self.intact)
 
 
+def together(pages: Sequence[Checked]) -> Checked:
+    """The pages of several disks as one, which continues where the first of them ends."""
+    return Checked(
+        [row for page in pages for row in page.intact],
+        [row for page in pages for row in page.rotten],
+        min((page.next_after for page in pages if page.next_after is not None), default=None),
+    )
+
+
 class WithParts(msgspec.Struct, frozen=True):
     """A page of registers whose heads name parts, each with path and slot, without body; and the rows that have rotted.
 
@@ -57,6 +66,11 @@ def registers_with_parts(view: View, after: str, limit: int) -> WithParts:
 def check_page(view: View, after: str, limit: int) -> Checked:
     """Verify the checksums of the next `limit` rows after a path."""
     return Checked(*_split(view.page(after, limit, with_bodies=True), limit))
+
+
+def tombstones(view: View, after: str, limit: int) -> Checked:
+    """The next `limit` tombstones after a path."""
+    return Checked(*_split(view.tombstones(after, limit), limit))
 
 
 def _names_parts(head: Head | None) -> bool:

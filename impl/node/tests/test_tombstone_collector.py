@@ -10,7 +10,7 @@ import pytest
 
 from impl.archive.tests.rig import Clock
 from impl.errors import DiskFull
-from impl.model import NO_BALLOT, Ballot, ReplicaSet, Rows
+from impl.model import NO_BALLOT, Ballot, ReplicaSet
 from impl.node.limits import Timing
 from impl.node.replica.replica import Replica
 from impl.node.tests.rig import seen_by
@@ -20,6 +20,7 @@ from impl.protocol.messages import Accept
 from impl.storage.steps import Committed
 from impl.storage.store import RegisterStore
 from impl.storage.tests.rig import Remembering, head, opened
+from impl.storage.walks import Checked
 
 ALONE: Final = ReplicaSet(("n1",), 1)
 PATHS: Final = ["a", "b", "c"]
@@ -59,17 +60,17 @@ def test_a_tombstone_that_replaces_an_old_one_during_a_pass_gets_its_own_grace_t
     async def story() -> None:
         async with opened(tmp_path) as store:
             await _delete(store, "a", 1)
-            clock, scan = Clock(), store.scan
+            clock, scan = Clock(), store.tombstones
             collector = _collector(store, clock)
 
-            async def scan_and_delete(*bounds: Any) -> Rows:
+            async def scan_and_delete(*bounds: Any) -> Checked:
                 rows = await scan(*bounds)
                 await _delete(store, "a", 3)
                 return rows
 
             await collector.collect()
             clock.s += GRACE_S
-            monkeypatch.setattr(store, "scan", scan_and_delete)
+            monkeypatch.setattr(store, "tombstones", scan_and_delete)
             assert await collector.collect() == 0
 
     asyncio.run(story())

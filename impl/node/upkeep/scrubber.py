@@ -32,6 +32,8 @@ REMEMBER_S: Final = 10.0
 SLOTS_AT_ONCE: Final = 32
 ROWS_PAGE: Final = 64
 """Rows read at once: some 4 MiB at most."""
+ROW_BYTES_MIN: Final = 1024
+"""What a row counts as at least: the cost of a small one is that of decoding it."""
 PAGES_AT_ONCE: Final = 256
 
 log = structlog.get_logger(__name__)
@@ -151,7 +153,7 @@ class RowScrubber(Collector):
             self._rows += checked.rows
             self._rotten += len(checked.rotten)
             after = checked.next_after
-            await self._clock.sleep(checked.size_bytes / self._bytes_per_s)
+            await self._clock.sleep(max(checked.size_bytes, checked.rows * ROW_BYTES_MIN) / self._bytes_per_s)
         first = 0
         while read := await self._store.check_file(first, PAGES_AT_ONCE):
             first += read

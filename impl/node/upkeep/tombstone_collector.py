@@ -29,7 +29,7 @@ from impl.storage.face import ReplicaState
 
 COLLECTS_AT_ONCE_MAX: Final = 16
 PAGE: Final = 500
-"""How many registers to read before a pause; the forgettable ones among them are then asked about."""
+"""How many tombstones to read before a pause; the forgettable ones among them are then asked about."""
 REST_S: Final = 0.02
 """The pause after each page, and after each COLLECTS_AT_ONCE_MAX tombstones, which bounds the rate."""
 WATCHED_MAX: Final = 100_000
@@ -119,13 +119,14 @@ class TombstoneCollector:
         await self._quiet.wait()
 
     async def collect(self) -> int:
-        """Check every register once, and forget what may be forgotten; returns how many. Raises InternalError."""
+        """Check every tombstone once, and forget what may be forgotten; returns how many. Raises InternalError."""
         before, collected = self._seen_s, 0
         self._seen_s = {}
-        after: str | None = None
+        after = ""
         while True:
-            rows = await self._store.scan("", after, PAGE)
-            due = [(path, each.accepted) for path, each in rows.registers if self._is_due(path, each, before)]
+            page = await self._store.tombstones(after, PAGE)
+            rows = ((row.path, row.register) for row in page.intact)
+            due = [(path, each.accepted) for path, each in rows if self._is_due(path, each, before)]
             for first in range(0, len(due), COLLECTS_AT_ONCE_MAX):
                 batch = due[first : first + COLLECTS_AT_ONCE_MAX]
                 outcomes = await asyncio.gather(*(self._collect(path, accepted) for path, accepted in batch))
@@ -133,9 +134,9 @@ class TombstoneCollector:
                 self.total.kept += len(outcomes) - sum(outcomes)
                 self.total.collected += sum(outcomes)
                 await self._clock.sleep(REST_S)
-            if not rows.has_more:
+            if page.next_after is None:
                 break
-            after = rows.registers[-1][0]
+            after = page.next_after
             await self._clock.sleep(REST_S)
         self.total.watched = len(self._seen_s)
         if collected:

@@ -10,7 +10,7 @@ from sortedcontainers import SortedList
 from impl.model import NO_BALLOT, Ballot
 from impl.storage.engine import Waiting
 from impl.storage.keyvalue.records import Stored
-from impl.storage.listing import MARKER, deletion_of
+from impl.storage.listing import MARKER, TOMBSTONE, deletion_of
 
 
 class Entry(msgspec.Struct, frozen=True, gc=False):
@@ -64,6 +64,7 @@ class Index:
         self.all = Paths()
         self.objects = Paths()
         self.markers = Paths()
+        self.tombstones = Paths()
         self.fresh = Paths()
         self.unsettled = Paths()
         self.set_aside = Paths()
@@ -97,6 +98,7 @@ class Index:
             (self.all, True),
             (self.objects, not entry.deletion),
             (self.markers, entry.deletion == MARKER),
+            (self.tombstones, entry.deletion == TOMBSTONE),
             (self.fresh, entry.deletion and not entry.is_agreed),
             (self.unsettled, entry.unsettled),
             (self.set_aside, entry.is_set_aside),

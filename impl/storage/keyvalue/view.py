@@ -54,6 +54,10 @@ class KeyValueView:
         with self._lock:
             return [self._load(path, with_body=with_bodies) for path in islice(self._index.all.after(after), limit)]
 
+    def tombstones(self, after: str, limit: int) -> list[Loaded | RottenRow]:
+        with self._lock:
+            return [self._load(path) for path in islice(self._index.tombstones.after(after), limit)]
+
     def of_slot(self, slot: int) -> list[tuple[str, Register]]:
         with self._lock:
             paths = sorted(path for path, entry in self._index.entries.items() if entry.slot in (slot, LOST.slot))

@@ -9,7 +9,7 @@ bodies are the last column of their row, on overflow pages that lists and digest
 import contextlib
 import shutil
 import time
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -20,12 +20,15 @@ from impl.errors import AmberioError, ConfigError, Damaged, DiskFull, InternalEr
 from impl.model import NO_BALLOT, AcceptedPage, Ballot, Register, SetAside, Unshipped, vacant
 from impl.storage.engine import Batch, DiskState, Loaded, RottenPages, RottenRow, RottenRows
 from impl.storage.layout import replacement
+from impl.storage.listing import MARKER, TOMBSTONE
 from impl.storage.membership import Disk
 from impl.storage.sqlite import log_end, pages
 from impl.storage.sqlite.migrate import CHECKED_PAGES, format_of, migrate
 from impl.storage.sqlite.rows import (
+    AGREED,
     PUT,
     WITHOUT_BODY,
+    Row,
     decode_set_aside,
     each,
     row_of,
@@ -308,6 +311,24 @@ def page(connection: apsw.Connection, after: str, limit: int, *, with_bodies: bo
     """The next `limit` rows after a path, each verified as far as it is read."""
     columns, load = (f"{WITHOUT_BODY}, body", whole) if with_bodies else (WITHOUT_BODY, unbodied)
     rows = connection.execute(f"SELECT {columns} FROM registers WHERE path > ? ORDER BY path LIMIT ?", (after, limit))
+    return _loaded(rows, load)
+
+
+def tombstones(connection: apsw.Connection, after: str, limit: int) -> list[Loaded | RottenRow]:
+    """The next `limit` tombstones after a path, found by the indexes of deletions."""
+    rows = connection.execute(
+        f"SELECT {WITHOUT_BODY} FROM registers WHERE path IN ("
+        "SELECT path FROM registers INDEXED BY fresh_deletions "
+        f"WHERE deletion IN ({TOMBSTONE}, {MARKER}) AND deletion = {TOMBSTONE} AND path > ?1 UNION ALL "
+        "SELECT path FROM registers INDEXED BY agreed "
+        f"WHERE deletion IN ({AGREED[TOMBSTONE]}, {AGREED[MARKER]}) AND deletion = {AGREED[TOMBSTONE]} AND path > ?1 "
+        "ORDER BY path LIMIT ?2) ORDER BY path",
+        (after, limit),
+    )
+    return _loaded(rows, unbodied)
+
+
+def _loaded(rows: Iterable[Row], load: Callable[[Row], tuple[str, Register]]) -> list[Loaded | RottenRow]:
     found: list[Loaded | RottenRow] = []
     for row in rows:
         try:

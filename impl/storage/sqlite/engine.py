@@ -37,6 +37,10 @@ class SqliteView:
         return database.page(self.connection, after, limit, with_bodies=with_bodies)
 
     @_translated()
+    def tombstones(self, after: str, limit: int) -> list[Loaded | RottenRow]:
+        return database.tombstones(self.connection, after, limit)
+
+    @_translated()
     def of_slot(self, slot: int) -> list[tuple[str, Register]]:
         return list(database.of_slot(self.connection, slot))
 

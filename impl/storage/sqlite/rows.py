@@ -253,7 +253,8 @@ def add_entry_checksums(connection: apsw.Connection) -> None:
 def add_summaries(connection: apsw.Connection) -> None:
     """Copy the table `unsummarised` of format 10; within the caller's transaction. Rotten rows get no summary."""
 
-    def column_of(number: Any, *row: Any) -> bytes | None:
+    def column_of(*arguments: Any) -> bytes | None:
+        number, *row = arguments
         try:
             column: bytes | None = summary_columns(*unbodied(row, with_older=False))[number]
         except RottenRows:

@@ -114,6 +114,8 @@ def answers(engine: Engine, view: View) -> Answers:
     for page in PAGES:
         rows = view.page(*page, with_bodies=True) + view.page(*page, with_bodies=False)
         found["page", page] = [(row.path, row.slot, row.register) if isinstance(row, Loaded) else row for row in rows]
+        rows = view.tombstones(*page)
+        found["tombstones", page] = [(row.path, row.register) if isinstance(row, Loaded) else row for row in rows]
         found["accepted", page] = view.accepted_page([0], *page)
         found["fresh", page] = view.fresh_deletions(*page)
         found["archive", page] = view.unsettled(*page), view.set_aside(*page)
@@ -202,6 +204,7 @@ class Model(msgspec.Struct, frozen=True):
             paths = [path for path in rows if path > after][:limit]
             found["page", page] = [(path, slot_of(path), of[path]) for of in (whole, rows) for path in paths]
             ballots = [(path, accepted[path]) for path in paths if path in accepted and slot_of(path) == 0]
+            found["tombstones", page] = [row for row in rows.items() if row[1].is_tombstone and row[0] > after][:limit]
             found["accepted", page] = AcceptedPage(ballots, paths[-1] if len(paths) == limit else None)
             found["fresh", page] = [row for row in fresh if row[0] > after][:limit]
             found["archive", page] = tuple([row for row in of if row[0] > after][:limit] for of in (unsettled, refused))

@@ -59,6 +59,7 @@ def expected(registers: dict[str, Register]) -> dict[str, list[object]]:
         "accepted": [(path, register.accepted) for path, register in rows if register.accepted],
         "known": [path for path, _ in rows],
         "with parts": [(path, slot(path)) for path, register in rows if register.head and register.head.parts],
+        "tombstones": [(path, unbodied(register)) for path, register in rows if register.is_tombstone],
         "fresh deletions": [(path, register.accepted) for path, register in rows if register.is_tombstone],
         "unshipped": [
             Unshipped(WHOLE.updated_at_ms, path, slot(path), reg.head.size_bytes) for path, reg in waiting if reg.head
@@ -99,6 +100,11 @@ async def paged(store: Store, limit: int) -> dict[str, list[object]]:
         page = await store.registers_with_parts(after, limit)
         return [(path, slot) for path, slot, _ in page.registers], page.next_after
 
+    async def tombstones(after: str) -> tuple[list[object], str | None]:
+        page = await store.tombstones(after, limit)
+        return [(row.path, row.register) for row in sorted(page.intact, key=lambda row: row.path)], page.next_after
+
+    await follow("tombstones", tombstones)
     await follow("scan", scan)
     await follow("scan of a prefix", partial(scan, prefix=PREFIX))
     await follow("accepted", accepted)

@@ -1,7 +1,9 @@
 """Lists read what there is to list: deletions that are agreed on cost them nothing, and nothing else is passed over."""
 
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import apsw
 import msgspec
@@ -9,7 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.model import Ballot, Register, Rows, Version
+from impl.model import Ballot, Register, Version
 from impl.storage import packed
 from impl.storage.engine import RottenRows
 from impl.storage.sqlite import database, scans
@@ -17,6 +19,7 @@ from impl.storage.sqlite.rows import PUT, row_of
 from impl.storage.tests.rig import head
 from impl.summary import Summary, summary_of
 
+Page = TypeVar("Page")
 AT: Final = Ballot(3, "n1")
 OLDER: Final = (Version(1, False, "e1", 1, "text/plain", 0, None, (), ()),)
 OBJECT: Final = head(3, None)
@@ -76,7 +79,7 @@ def test_a_list_has_older_versions_only_if_it_asks_for_them(versions: int, with_
     assert register.head == (versioned if with_older else msgspec.structs.replace(versioned, older=()))
 
 
-def steps_of(connection: apsw.Connection, with_older: bool) -> tuple[int, Rows]:
+def steps_of(connection: apsw.Connection, query: Callable[[apsw.Connection], Page]) -> tuple[int, Page]:
     """How many steps SQLite takes for a page, and the page."""
     steps = 0
 
@@ -86,7 +89,7 @@ def steps_of(connection: apsw.Connection, with_older: bool) -> tuple[int, Rows]:
         return False
 
     connection.set_progress_handler(count, 1)
-    page = scans.scan(connection, "", None, 1000, with_older, with_tombstones=False)
+    page = query(connection)
     connection.set_progress_handler(None)
     return steps, page
 
@@ -94,11 +97,12 @@ def steps_of(connection: apsw.Connection, with_older: bool) -> tuple[int, Rows]:
 def test_a_page_reads_no_more_for_deletions_beside_it_that_are_agreed_on() -> None:
     objects = [("object", False)] * 7
     for with_older, kind in ((False, "tombstone"), (False, "marker"), (True, "tombstone")):
-        alone, few = steps_of(filled(objects), with_older)
-        beside, page = steps_of(filled([(kind, True)] * 500 + objects), with_older)
+        scan = partial(scans.scan, prefix="", after=None, limit=1000, with_older=with_older, with_tombstones=False)
+        alone, few = steps_of(filled(objects), scan)
+        beside, page = steps_of(filled([(kind, True)] * 500 + objects), scan)
         assert len(page.registers) == len(few.registers) == 7
         assert beside <= alone + 10
-        fresh, page = steps_of(filled([(kind, False)] * 500 + objects), with_older)
+        fresh, page = steps_of(filled([(kind, False)] * 500 + objects), scan)
         assert len(page.deletions) == 500 and fresh > beside + 500
 
 
@@ -155,3 +159,10 @@ def test_a_page_with_a_rotten_entry_is_not_packed(change: str) -> None:
     else:
         with pytest.raises(RottenRows):
             summaries_in(connection)
+
+
+@pytest.mark.parametrize("kind", ["object", "tombstone"])
+def test_a_page_of_tombstones_costs_the_same_however_many_rows_there_are(kind: str) -> None:
+    few, many = (filled([("tombstone", True)] + [(kind, True), (kind, False)] * count) for count in (5, 500))
+    page = partial(database.tombstones, after="", limit=4)
+    assert steps_of(few, page) == steps_of(many, page)
