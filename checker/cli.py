@@ -1,8 +1,10 @@
 """The commands of `checker`."""
 
+import gc
 import signal
 import sys
 import traceback
+from typing import Final
 
 import typer
 
@@ -16,6 +18,9 @@ from checker.signals import stop_signals
 from checker.terminal import echo
 from checker.verify_command import verify_command
 from checker.weaken_command import weaken_command
+
+YOUNG_OBJECTS_MAX: Final = 100_000
+"""With Python's 700, it would search the records of a long run for cycles again and again; they have none."""
 
 app = typer.Typer(no_args_is_help=True, add_completion=False, help=__doc__)
 for name, command in (
@@ -39,6 +44,7 @@ def main() -> None:
     """The entry point of the command `checker`."""
     for number in stop_signals():
         signal.signal(number, signal.default_int_handler)  # unwind as after Ctrl-C, which stops the JVMs
+    gc.set_threshold(YOUNG_OBJECTS_MAX)
     try:
         app()
     except Exception as error:  # Python's own exit code, 1, would mean "refused"

@@ -62,12 +62,12 @@ def check(
     operations = read_operations(run) if operations is None else operations
     if answers is None:
         return clients.check(operations) + check_operations(operations, forgotten(run))
+    # first, so that the memory for every step of a node is free again for the rest
+    scanned = [] if answers.scans is None else list(scans.check(run, answers.scans, answers.list, answers.internal))
     traced = Served(run, answers)
     faults = clients.check(operations)
     faults += check_operations([*operations, *rewrites(traced, operations)], forgotten(run))
-    if answers.scans is not None:
-        faults += scans.check(run, answers.scans, answers.list, answers.internal)
-    return faults + served.check(traced, operations, answers)
+    return faults + scanned + served.check(traced, operations, answers)
 
 
 def unjudged(operations: Sequence[Operation], answers: Answers | None) -> Iterator[str]:

@@ -47,10 +47,11 @@ def forgotten(run: Path) -> dict[str, Forgotten]:
     highest: dict[str, int] = {}
     made: dict[str, set[int]] = {}
     decode = msgspec.json.Decoder(_Line).decode
-    texts = [(file, file.read_bytes()) for file in sorted(run.glob("traces/*.ndjson"))]
-    if not any(COLLECT in text for _, text in texts):
+    files = sorted(run.glob("traces/*.ndjson"))
+    if not any(COLLECT in file.read_bytes() for file in files):
         return {}
-    for file, text in texts:
+    for file in files:
+        text = file.read_bytes()
         for number, line in enumerate(text[: text.rfind(b"\n") + 1].splitlines(), 1):
             try:
                 event = decode(line)

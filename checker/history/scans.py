@@ -120,14 +120,15 @@ def check(run: Path, scans: Scans, page: str | None = None, internal: str | None
     decode = _decoder(scans.stamp)
     pages: list[tuple[str, _Line]] = []
     merged: dict[str, _Merged] = {}
-    texts: defaultdict[str, list[tuple[int, Path, bytes]]] = defaultdict(list)
+    files: defaultdict[str, list[tuple[int, Path]]] = defaultdict(list)
     for file in run.glob("traces/*.ndjson"):
         node, _, incarnation = file.stem.rpartition(".")
-        texts[node].append((int(incarnation), file, file.read_bytes()))
+        files[node].append((int(incarnation), file))
     names = (scans.answer, scans.lose, scans.back, *scans.steps, *([page] if page else []))
-    for node, own in sorted(texts.items()):
+    for node, own in sorted(files.items()):
         disks: defaultdict[int, _Disk] = defaultdict(lambda: _Disk(scans.hash))
-        for _, file, text in sorted(own):
+        for _, file in sorted(own):
+            text = file.read_bytes()
             lines = [_read(file, text, start, line, decode) for start, line in lines_of(text, names)]
             back = [(line.disk, line.commit) for line in lines if line.event == scans.back]
             pages += [(node, line) for line in lines if line.event == page]
