@@ -3,6 +3,7 @@
 To show more, change the format of the database, too (impl/storage/sqlite/migrate.py).
 """
 
+from functools import lru_cache
 from typing import Final
 
 import msgspec
@@ -35,6 +36,12 @@ def summary_of(path: str, head: Head) -> Summary:
     return Summary(path, head.generation, head.version, head.etag or "", head.size_bytes, head.updated_at_ms, labels)
 
 
+def abridged_head(summary: Summary) -> Head:
+    """A head that has this summary, and nothing else. It is only good for lists."""
+    _, generation, version, etag, size_bytes, updated_at_ms, labels = msgspec.structs.astuple(summary)
+    return Head(generation, False, etag, size_bytes, "", updated_at_ms, None, (), (), attributes_in(labels), version)
+
+
 def _labels(attributes: Attributes) -> str:
     """Of a checksum there is only its dash, which marks one that is made of parts."""
     labels = ""
@@ -46,6 +53,7 @@ def _labels(attributes: Attributes) -> str:
     return labels
 
 
+@lru_cache
 def attributes_in(labels: str) -> Attributes:
     """The attributes of a summary."""
     return tuple(label.partition("=")[::2] for label in labels.split("\n")[:-1])

@@ -76,7 +76,8 @@ class Scan(msgspec.Struct, frozen=True, array_like=True):
 
     `with_older` includes older versions. Without `with_tombstones`, deletions that are known to be on a write quorum
     are left out, and of the others only the ballots are returned. Without `with_heads`, ballots are enough for objects,
-    too. With `may_pack`, which is for a scan without older versions and tombstones, the rows may be packed.
+    too. With `may_pack`, which is for a scan without older versions and tombstones, the rows may be packed,
+    and the heads abridged.
     """
 
     prefix: str

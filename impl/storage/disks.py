@@ -37,6 +37,7 @@ from impl.storage.listing import SCAN_BYTES_MAX, merged
 from impl.storage.lives import next_incarnation
 from impl.storage.membership import Configured, Membership, judge, renewed
 from impl.storage.metrics import StoreMetrics
+from impl.storage.packed import unpacked
 from impl.storage.slotlets import Slotlet
 from impl.storage.steps import Answer, Committed, Decide, Done, Found, Recover
 from impl.storage.store import RegisterStore
@@ -313,7 +314,8 @@ class Disks(Collector):
 
     async def scan_objects(self, prefix: str, after: str | None, limit: int, *, with_heads: bool) -> Rows:
         """Never packed, as the rows of the disks are merged."""
-        return await self.scan(prefix, after, limit, with_tombstones=False, with_heads=with_heads)
+        scans = (store.scan_objects(prefix, after, limit, with_heads=with_heads) for store in self._all)
+        return merged([unpacked(page) for page in await asyncio.gather(*scans)], limit)
 
     async def at(self, paths: Sequence[str]) -> Rows:
         """The registers of these paths, each from the disk that keeps it."""

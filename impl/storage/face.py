@@ -100,7 +100,7 @@ class Lists(Protocol):
         ...
 
     async def scan_objects(self, prefix: str, after: str | None, limit: int, *, with_heads: bool) -> Rows:
-        """A `scan` without older versions and tombstones, whose rows may be packed."""
+        """A `scan` without older versions and tombstones, whose rows may be packed, and whose heads abridged."""
         ...
 
     async def at(self, paths: Sequence[str]) -> Rows:

@@ -9,17 +9,18 @@ from typing import Final
 import msgspec
 
 from impl.model import Ballot, Packed, Register, Rows
-from impl.summary import Summary
+from impl.summary import Summary, abridged_head
 
 decode_ballots: Final = msgspec.json.Decoder(list[tuple[str, Ballot]]).decode
 _decode_summaries = msgspec.json.Decoder(Summary).decode_lines
 
 
 def unpacked(rows: Rows) -> Rows:
-    """The same page, with `registers`. Of a packed one, they have only the accepted ballots."""
+    """The same page, with `registers`. Of a packed one, they have only ballots, and abridged heads if it has any."""
     if rows.packed is None:
         return rows
-    registers = [(path, Register(at, at)) for path, at in decode_ballots(rows.packed.ballots)]
+    heads = {each.path: abridged_head(each) for each in _decode_summaries(rows.packed.summaries)}
+    registers = [(path, Register(at, at, heads.get(path))) for path, at in sorted(decode_ballots(rows.packed.ballots))]
     return msgspec.structs.replace(rows, registers=registers, packed=None)
 
 

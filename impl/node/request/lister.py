@@ -6,6 +6,7 @@ shows every write acknowledged before it began. A page is traced as it was answe
 A node that holds every slot reads the heads from its own disk, and asks the others only for ballots: one ballot has one
 head. A digest of the page would be shorter, but one concurrent write would spoil it for all paths.
 Instead, the ballots stay packed as the engine read them, and are decoded only if their bytes differ (`objects`).
+For S3's lists, summaries stand in for the heads, at every node (impl/summary.py).
 
 A bucket may have many more deleted paths than objects. An index skips deletions that are known to be on a write quorum
 (`deletions.py`). Of other deletions, replicas report only the ballots, and one that a quorum reports alike is chosen.
@@ -153,13 +154,13 @@ class Lister:
 
     async def objects(self, prefix: str, limit: int, after: str | None) -> Objects:
         """As `page` without deleted paths and older versions, and faster where all answers have the same ballots."""
-        may_pack = self._holds_all and bool(prefix)  # else the answers have other slots, or system paths
-        scan = wire.Scan(prefix, after, limit + 1, False, with_tombstones=False, may_pack=may_pack)
+        may_be_alike = self._holds_all and bool(prefix)  # else the answers have other slots, or system paths
+        scan = wire.Scan(prefix, after, limit + 1, False, with_tombstones=False, may_pack=True)
         epoch = self._reply_epoch
         pages = await self._scan(scan, by_share=True)
-        items = self._packed_alike(pages) if epoch == self._reply_epoch else None
+        items = self._packed_alike(pages) if may_be_alike and epoch == self._reply_epoch else None
         if items is None:
-            return summarised(await self._merge_after(msgspec.structs.replace(scan, may_pack=False), epoch, pages))
+            return summarised(await self._merge(scan, (epoch, pages)))
         scans = tuple(page.rows.event for page in pages.values() if page.rows.event)
         return Objects(items[:limit], items[limit - 1].path if len(items) > limit else None, scans)
 
@@ -170,15 +171,6 @@ class Lister:
             return None
         others = (page.rows.packed for page in pages.values())
         return packed.summaries(own) if all(each and each.ballots == own.ballots for each in others) else None
-
-    async def _merge_after(self, scan: wire.Scan, epoch: int, pages: dict[str, _Page]) -> Listing:
-        """Merge answers that may be packed. If this node's is, it has no heads, so its disk is read again."""
-        if self._node_id in pages and pages[self._node_id].rows.packed is not None:
-            _, own = await self._scan_at(self._node_id, scan, by_share=True)
-            if isinstance(own, AmberioError):
-                return await self._merge(scan)
-            pages = pages | {self._node_id: own}
-        return await self._merge(scan, (epoch, pages))
 
     async def _merge(self, scan: wire.Scan, first: tuple[int, dict[str, _Page]] | None = None) -> Listing:
         """A page of one path less than the scan asks for. `first` has answers to it, and their reply epoch."""

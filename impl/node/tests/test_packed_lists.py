@@ -88,14 +88,12 @@ def test_a_list_of_objects_shows_what_the_general_list_does(
     assert objects == summarised(page)
 
 
-@pytest.mark.parametrize(("replicas", "own_scans"), [((0, 1), 0), ((1,), 1)])
-def test_replicas_are_asked_once_whether_they_agree_or_not_and_heads_are_read_only_if_they_do_not(
-    replicas: tuple[int, ...], own_scans: int
-) -> None:
+@pytest.mark.parametrize("replicas", [(0, 1), (1,)])
+def test_replicas_are_asked_once_and_read_no_head_whether_they_agree_or_not(replicas: tuple[int, ...]) -> None:
     with mock.patch.object(entries, "with_heads", wraps=entries.with_heads) as with_heads:
         objects, _, scans = asyncio.run(after([("put", "b/1", (0, 1)), ("put", "b/1", replicas)], 5))
     assert len(objects.items) == 1 and scans == 1
-    assert with_heads.call_count == own_scans + 1, "one is for the general list"
+    assert with_heads.call_count == 1, "that is for the general list"
 
 
 def test_packed_answers_from_before_a_disk_was_lost_are_not_counted() -> None:

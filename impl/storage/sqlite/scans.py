@@ -79,7 +79,7 @@ def scan(
             until = objects.end if objects.has_more else None
             if not _deletions(connection, bounds, until, "> 0").deletions:
                 return objects
-        pages = [_objects(connection, bounds) if objects is None or with_heads else packed.unpacked(objects)]
+        pages = [_objects(connection, bounds) if objects is None else packed.unpacked(objects)]
         if with_older:
             markers = f"deletion IN ({MARKER}, {AGREED[MARKER]})"
             pages.append(_rows(connection, bounds, "INDEXED BY markers", markers))

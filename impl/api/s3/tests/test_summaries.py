@@ -8,7 +8,7 @@ from impl.api.s3.wire.checksums import Algorithm, ChecksumType
 from impl.api.s3.wire.metadata import as_listed
 from impl.model import Attributes
 from impl.storage.tests.rig import head
-from impl.summary import CHECKSUM_TYPE, STORAGE_CLASS, attributes_in, summary_of
+from impl.summary import CHECKSUM_TYPE, STORAGE_CLASS, abridged_head, attributes_in, summary_of
 
 pairs = st.one_of(
     st.tuples(st.sampled_from([algorithm.header for algorithm in Algorithm]), st.sampled_from(("AAAA==", "BBBB==-3"))),
@@ -20,6 +20,7 @@ pairs = st.one_of(
 
 @given(st.lists(pairs, max_size=4).map(tuple))
 def test_lists_show_the_same_of_a_summary_as_of_its_head(attributes: Attributes) -> None:
-    labels = summary_of("key", replace(head(1, None), attributes=attributes)).labels
-    assert as_listed(attributes_in(labels)) == as_listed(attributes)
-    assert "private" not in labels and "AAAA" not in labels
+    summary = summary_of("key", replace(head(1, None), attributes=attributes))
+    assert as_listed(attributes_in(summary.labels)) == as_listed(attributes)
+    assert "private" not in summary.labels and "AAAA" not in summary.labels
+    assert summary_of("key", abridged_head(summary)) == summary
