@@ -27,6 +27,7 @@ from impl.storage.sqlite.migrate import CHECKED_PAGES, format_of, migrate
 from impl.storage.sqlite.rows import (
     AGREED,
     PUT,
+    UNKNOWN_SLOT,
     WITHOUT_BODY,
     Row,
     decode_set_aside,
@@ -343,5 +344,5 @@ def _loaded(rows: Iterable[Row], load: Callable[[Row], tuple[str, Register]]) ->
 
 def of_slot(connection: apsw.Connection, slot: int) -> Iterator[tuple[str, Register]]:
     """The registers of one slot, without bodies, in byte order of their paths; raises RottenRows."""
-    rows = connection.execute(f"SELECT {WITHOUT_BODY} FROM registers WHERE slot = ? ORDER BY path", (slot,))
-    return each(rows, unbodied)
+    query = f"SELECT {WITHOUT_BODY} FROM registers WHERE slot IN (?, {UNKNOWN_SLOT}) ORDER BY path"
+    return each(connection.execute(query, (slot,)), unbodied)

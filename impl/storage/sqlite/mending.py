@@ -15,9 +15,8 @@ from typing import Any, Final
 
 import apsw
 
-from impl.model import slot_of
 from impl.storage.sqlite import pages
-from impl.storage.sqlite.rows import lost_row
+from impl.storage.sqlite.rows import UNKNOWN_SLOT, lost_row
 
 REGISTERS: Final = "registers"
 IMPORTED: Final = "imported"
@@ -36,7 +35,7 @@ def rebuild(
     connection: apsw.Connection,
     file: Path,
     vfs: str | None,
-    slot_of: Callable[[str], int] = slot_of,
+    slot_of: Callable[[str], int] = lambda _: UNKNOWN_SLOT,
     user_version: int | None = None,
     keep: bool = False,
 ) -> list[str]:
@@ -150,6 +149,9 @@ def _copy(connection: apsw.Connection, file: Path, vfs: str | None) -> Iterator[
         copy.reserve_bytes(reserve=pages.CHECKSUM_BYTES)
         copy.pragma("journal_mode", "off")
         copy.pragma("synchronous", "off")
+        # This writes the first page, from which the extension learns that there are checksums. Otherwise the pages
+        # that overflow the cache would get none, and be taken for rotten when they are read back.
+        copy.pragma("user_version", 1)
         yield copy
     finally:
         copy.close(True)

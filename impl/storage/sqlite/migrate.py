@@ -21,7 +21,7 @@ import apsw
 import structlog
 
 from impl.errors import ConfigError, DiskFull
-from impl.storage.sqlite import mending, rows
+from impl.storage.sqlite import mending, pages, rows
 
 Step = Callable[[apsw.Connection], None]
 
@@ -278,15 +278,22 @@ def format_of(connection: apsw.Connection, file: Path, may_migrate: bool = True)
 def migrate(connection: apsw.Connection, file: Path, seen: int, vfs: str | None = None) -> None:
     """Bring the database from the format `seen` to FORMAT. No other connection may have it open.
 
-    Raises DiskFull if there is no room for the backup, and ConfigError if it cannot be made; then nothing has changed.
-    Raises apsw.Error if the disk fails.
+    Raises DiskFull if there is no room for the backup, and ConfigError if it cannot be made; then nothing has changed,
+    except that rotten pages are mended. Raises apsw.Error if the disk fails.
     """
     if seen == FORMAT:
         return
     if seen:
         backup = backup_of(file, seen)
         log.info("migrating the data, after a backup", file=str(file), of=seen, to=FORMAT, backup=str(backup))
-        back_up(connection, backup, vfs)
+        try:
+            back_up(connection, backup, vfs)
+        except apsw.Error as error:
+            if seen < CHECKED_PAGES or not pages.is_damage(error):
+                raise
+            lost = mending.rebuild(connection, file, vfs, keep=True)
+            log.error("pages had rotted, and are mended before the backup", file=str(file), lost_registers=len(lost))
+            back_up(connection, backup, vfs)
     if 0 < seen < CHECKED_PAGES:
         _step_up(connection, seen, CHECKED_PAGES - 1)
         mending.rebuild(connection, file, vfs, user_version=CHECKED_PAGES)

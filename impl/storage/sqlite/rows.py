@@ -7,6 +7,7 @@ it has changed, lists read the head.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import lru_cache
 from typing import Any, Final, TypeVar
 
 import apsw
@@ -40,6 +41,8 @@ PLAIN: Final = (
 WITHOUT_BODY: Final = f"CAST(path AS BLOB), path_checksum, checksum, body_checksum, head, deletion, {PLAIN}"
 Found = TypeVar("Found")
 
+UNKNOWN_SLOT: Final = -1
+"""The slot of a register that was lost in a migration, which does not know how many slots there are."""
 AGREED: Final = {TOMBSTONE: 3, MARKER: 4}
 """The column `deletion` has `deletion_of` the register, or these once a write quorum is known to have the same.
 
@@ -253,15 +256,15 @@ def add_entry_checksums(connection: apsw.Connection) -> None:
 def add_summaries(connection: apsw.Connection) -> None:
     """Copy the table `unsummarised` of format 10; within the caller's transaction. Rotten rows get no summary."""
 
-    def column_of(*arguments: Any) -> bytes | None:
-        number, *row = arguments
+    @lru_cache(maxsize=1)  # each row is asked for twice
+    def columns_of(*row: Any) -> tuple[bytes | None, bytes | None]:
         try:
-            column: bytes | None = summary_columns(*unbodied(row, with_older=False))[number]
+            return summary_columns(*unbodied(row, with_older=False))
         except RottenRows:
-            return None
-        return column
+            return None, None
 
-    connection.create_scalar_function("column_of", column_of, deterministic=True)
+    connection.create_scalar_function("summary_of", lambda *row: columns_of(*row)[0], deterministic=True)
+    connection.create_scalar_function("summary_checksum_of", lambda *row: columns_of(*row)[1], deterministic=True)
     *before, _, _ = (name for _, name, *_ in connection.execute("PRAGMA table_info(unsummarised)"))
-    added = f"column_of(0, {WITHOUT_BODY}), column_of(1, {WITHOUT_BODY})"
+    added = f"summary_of({WITHOUT_BODY}), summary_checksum_of({WITHOUT_BODY})"
     connection.execute(f"INSERT INTO registers SELECT {', '.join(before)}, {added}, head, body FROM unsummarised")

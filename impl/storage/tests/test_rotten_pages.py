@@ -7,6 +7,7 @@ import threading
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, ClassVar
+from unittest import mock
 
 import apsw
 import pytest
@@ -15,8 +16,10 @@ from hypothesis import strategies as st
 
 from impl.errors import Damaged, NotReady, RegisterLost
 from impl.model import Register
-from impl.storage.sqlite import database, mending, pages
+from impl.storage.engine import RottenRow, RottenRows
+from impl.storage.sqlite import database, mending, migrate, pages
 from impl.storage.store import RegisterStore
+from impl.storage.tests.old import make_old, old_rows
 from impl.storage.tests.rig import accepting, opened, preparing
 
 NAMES = [f"{number:02}" + "/long" * 40 for number in range(24)]
@@ -236,3 +239,46 @@ def test_the_only_copy_is_kept_of_a_database_of_which_something_is_lost(
     file = with_rotten(kept, tmp_path, "registers")
     asyncio.run(story())
     assert mending.kept(file).exists() == is_only_copy
+
+
+def large_old_database(file: Path) -> list[str]:
+    """A database of format 1 that is larger than SQLite's cache of 2 MB; returns its paths."""
+    (small,) = (row for row in old_rows() if row[0] == "small")
+    paths = [f"{number:04}" for number in range(1500)]
+    make_old(file, [(path, *small[1:7], bytes(2000)) for path in paths])
+    return paths
+
+
+def rotten_and_intact(connection: apsw.Connection) -> tuple[int, int]:
+    rows = database.page(connection, "", 10_000, with_bodies=True)
+    rotten = sum(isinstance(row, RottenRow) for row in rows)
+    return rotten, len(rows) - rotten
+
+
+def rot_some_rows(file: Path) -> None:
+    connection = apsw.Connection(str(file))
+    ((page,),) = connection.execute("SELECT max(pageno) FROM dbstat WHERE name = 'registers' AND pagetype = 'leaf'")
+    connection.close()
+    flip(file, page - 1, 2000, 0)
+
+
+def test_a_database_that_is_larger_than_a_cache_is_migrated_and_mended(tmp_path: Path) -> None:
+    paths = large_old_database(file := tmp_path / "registers.db")
+    database.open_database(file).close()
+    rot_some_rows(file)
+    connection = database.open_database(file)
+    lost = mending.rebuild(connection, file, None)
+    assert 0 < len(lost) <= 2 and rotten_and_intact(connection) == (len(lost), len(paths) - len(lost))
+
+
+def test_a_rotten_page_in_an_older_format_costs_only_its_rows(tmp_path: Path) -> None:
+    paths = large_old_database(file := tmp_path / "registers.db")
+    with mock.patch.object(migrate, "FORMAT", migrate.FORMAT - 1):
+        database.open_database(file).close()
+    rot_some_rows(file)
+    connection = database.open_database(file)
+    rotten, intact = rotten_and_intact(connection)
+    assert 0 < rotten <= 2 and rotten + intact == len(paths)
+    assert connection.pragma("user_version") == migrate.FORMAT and mending.kept(file).exists()
+    with pytest.raises(RottenRows):  # their slots are not known, so they may be in any
+        list(database.of_slot(connection, 7))
