@@ -388,9 +388,11 @@ class Acceptors(Queries):
             self._tracer.emit(events.Floor(path=path, ballot=floor.promised, generation=generation))
         return floor
 
-    def _write_again(self, path: str) -> None:
+    def _write_again(self, path: str) -> asyncio.Future[Committed | AmberioError]:
         """Write a register again that is still in memory; otherwise it turns out to be lost."""
-        self.apply_then(path, self._slot_of(path), _as_it_is, lambda _: None)
+        done: asyncio.Future[Committed | AmberioError] = self._loop.create_future()
+        self.apply_then(path, self._slot_of(path), _as_it_is, into(done))
+        return done
 
 
 def _as_it_is(register: Register) -> Step:

@@ -6,6 +6,7 @@ What happens in between is in `registers.py` (single registers) and `queries.py`
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
+from typing import Final
 
 from impl.errors import AmberioError
 from impl.model import Register, slot_of
@@ -20,6 +21,9 @@ from impl.storage.reserve import Reserve
 from impl.storage.steps import encode_event, into
 from impl.storage.workers import Counter, Reader, Writer
 from impl.trace import Tracer
+
+REWRITES_AT_ONCE: Final = 1024
+"""How many registers of rotten pages are looked at together: far fewer than may wait for the disk."""
 
 
 class RegisterStore(Acceptors):
@@ -79,11 +83,13 @@ class RegisterStore(Acceptors):
 
     def _after_mending(self, lost: Sequence[str], no_longer_waiting: tuple[int, int, int]) -> None:
         self.backlog.lose(*no_longer_waiting)
-        for path in lost:
-            self._write_again(path)
-        self._counting_anew = self._loop.create_task(self._count_anew())
+        self._counting_anew = self._loop.create_task(self._count_anew(lost, self._counting_anew))
 
-    async def _count_anew(self) -> None:
+    async def _count_anew(self, lost: Sequence[str], earlier: asyncio.Task[None] | None) -> None:
+        if earlier is not None:
+            await earlier
+        for first in range(0, len(lost), REWRITES_AT_ONCE):
+            await asyncio.gather(*map(self._write_again, lost[first : first + REWRITES_AT_ONCE]))
         while self._commits.jobs:
             await self._commits.idle()
         self._count()

@@ -23,7 +23,7 @@ from impl.storage.layout import replacement
 from impl.storage.listing import MARKER, TOMBSTONE
 from impl.storage.membership import Disk
 from impl.storage.sqlite import log_end, pages
-from impl.storage.sqlite.migrate import CHECKED_PAGES, format_of, migrate
+from impl.storage.sqlite.migrate import CHECKED_PAGES, FORMAT, format_of, migrate
 from impl.storage.sqlite.rows import (
     AGREED,
     PUT,
@@ -91,6 +91,8 @@ def open_database(
         connection.pragma("synchronous", "full" if is_fsynced else "off")
         connection.pragma("wal_autocheckpoint", 0)
         migrate(connection, file, seen, vfs)
+        if 0 < seen < FORMAT:
+            cut_log(connection)  # which has all of the data now, and would keep its size
     except apsw.Error as error:
         abandon(connection)
         raise _unusable(file, error) from None

@@ -11,6 +11,7 @@ from impl.model import AcceptedPage, Ballot, Register, Rows, SetAside, Unshipped
 from impl.storage.engine import Batch, DiskState, Loaded, RottenRow, Scan, Waiting
 from impl.storage.layout import replacement
 from impl.storage.sqlite import database, mending, pages, scans
+from impl.storage.sqlite.transactions import transaction
 
 
 @contextmanager
@@ -46,7 +47,7 @@ class SqliteView:
 
     @_translated()
     def scan(self, scan: Scan) -> tuple[Rows, int]:
-        with self.connection:  # one snapshot for both
+        with transaction(self.connection):  # one snapshot for both
             rows = scans.scan(
                 self.connection, scan.prefix, scan.after, scan.limit,
                 scan.with_older, scan.with_tombstones, scan.bytes_max, scan.may_skip, scan.with_heads, scan.may_pack,

@@ -17,6 +17,7 @@ import apsw
 
 from impl.storage.sqlite import pages
 from impl.storage.sqlite.rows import UNKNOWN_SLOT, lost_row
+from impl.storage.sqlite.transactions import transaction
 
 REGISTERS: Final = "registers"
 IMPORTED: Final = "imported"
@@ -51,14 +52,13 @@ def rebuild(
             for kind, name, sql in connection.execute("SELECT type, name, sql FROM sqlite_master WHERE sql IS NOT NULL")
         ]
         lost: list[str] = []
-        with copy:
-            for kind, name, sql in schema:
+        with transaction(copy):
+            # indexes before the rows: after them, SQLite would sort each in the system's temporary directory
+            for _, _, sql in sorted(schema, key=lambda entry: entry[0] != "table"):
+                copy.execute(sql)
+            for kind, name, _ in schema:
                 if kind == "table":
-                    copy.execute(sql)
                     lost += _take_over(_Table(connection, copy, name), slot_of)
-            for kind, _, sql in schema:
-                if kind == "index":
-                    copy.execute(sql)
             copy.pragma("user_version", user_version or connection.pragma("user_version"))
         pages.make_readable(file, vfs)  # everything else is in the copy, and SQLite reads each page that it replaces
         with _unchecked(connection):

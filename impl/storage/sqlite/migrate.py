@@ -22,6 +22,7 @@ import structlog
 
 from impl.errors import ConfigError, DiskFull
 from impl.storage.sqlite import mending, pages, rows
+from impl.storage.sqlite.transactions import transaction
 
 Step = Callable[[apsw.Connection], None]
 
@@ -210,20 +211,24 @@ def _with_rowids(connection: apsw.Connection) -> None:
     indexes = _other_indexes(connection)
     connection.execute(_ROWIDS)
     rows.add_entry_checksums(connection)
-    connection.execute(";".join(("DROP TABLE by_path", *indexes, _OBJECTS)))
+    connection.execute(";".join(("DROP TABLE by_path", *indexes.values(), _OBJECTS)))
 
 
 def _with_summaries(connection: apsw.Connection) -> None:
+    """Indexes are made before the rows: after them, SQLite would sort each in the system's temporary directory."""
     indexes = _other_indexes(connection)
-    connection.execute(_SUMMARIES)
+    connection.execute(";".join(f"DROP INDEX {name}" for name in indexes))
+    connection.execute(";".join((_SUMMARIES, *indexes.values(), _OBJECTS_WITH_SUMMARIES)))
     rows.add_summaries(connection)
-    connection.execute(";".join(("DROP TABLE unsummarised", *indexes, _OBJECTS_WITH_SUMMARIES)))
+    connection.execute("DROP TABLE unsummarised")
 
 
-def _other_indexes(connection: apsw.Connection) -> list[str]:
-    """The statements that make the indexes of the registers, except `objects`."""
-    others = "SELECT sql FROM sqlite_master WHERE type = 'index' AND tbl_name = 'registers' AND name <> 'objects'"
-    return [str(sql) for (sql,) in connection.execute(f"{others} AND sql IS NOT NULL")]
+def _other_indexes(connection: apsw.Connection) -> dict[str, str]:
+    """The statements that make the indexes of the registers, by name; except `objects`."""
+    others = "type = 'index' AND tbl_name = 'registers' AND name <> 'objects' AND sql IS NOT NULL"
+    return {
+        str(name): str(sql) for name, sql in connection.execute(f"SELECT name, sql FROM sqlite_master WHERE {others}")
+    }
 
 
 FORMATS: Final[tuple[Step, ...]] = (
@@ -305,7 +310,7 @@ def migrate(connection: apsw.Connection, file: Path, seen: int, vfs: str | None 
 
 
 def _step_up(connection: apsw.Connection, of: int, to: int) -> None:
-    with connection:
+    with transaction(connection):
         for step in FORMATS[of:to]:
             step(connection)
         connection.pragma("user_version", to)

@@ -24,6 +24,7 @@ from impl.storage.listing import (
 )
 from impl.storage.sqlite import entries
 from impl.storage.sqlite.rows import AGREED, WITHOUT_BODY, unbodied
+from impl.storage.sqlite.transactions import transaction
 
 _FRESH: Final = f"{TOMBSTONE}, {MARKER}"
 
@@ -73,7 +74,7 @@ def scan(
     bounds = _Bounds(where, arguments, limit, with_older, bytes_max, may_skip)
     if with_tombstones:
         return _rows(connection, bounds)
-    with connection:  # one snapshot for all queries
+    with transaction(connection):  # one snapshot for all queries
         objects = _packed(connection, bounds, with_heads) if may_pack or not with_heads else None
         if objects is not None and may_pack:
             until = objects.end if objects.has_more else None

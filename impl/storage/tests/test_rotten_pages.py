@@ -16,6 +16,8 @@ from hypothesis import strategies as st
 
 from impl.errors import Damaged, NotReady, RegisterLost
 from impl.model import Register
+from impl.storage import registers as registers_module
+from impl.storage import store as store_module
 from impl.storage.engine import RottenRow, RottenRows
 from impl.storage.sqlite import database, mending, migrate, pages
 from impl.storage.store import RegisterStore
@@ -282,3 +284,32 @@ def test_a_rotten_page_in_an_older_format_costs_only_its_rows(tmp_path: Path) ->
     assert connection.pragma("user_version") == migrate.FORMAT and mending.kept(file).exists()
     with pytest.raises(RottenRows):  # their slots are not known, so they may be in any
         list(database.of_slot(connection, 7))
+
+
+def test_a_list_that_meets_a_rotten_page_has_it_mended(kept: tuple[Path, dict[str, Register]], tmp_path: Path) -> None:
+    async def story() -> None:
+        async with opened(tmp_path) as store:
+            assert len((await store.scan("", None, 100, with_tombstones=False)).registers) == len(kept[1])
+
+    with_rotten(kept, tmp_path, "objects")
+    asyncio.run(story())
+
+
+def test_all_lost_registers_are_reported_however_many_reads_may_wait(
+    kept: tuple[Path, dict[str, Register]], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(registers_module, "READS_MAX", 4)
+    monkeypatch.setattr(store_module, "REWRITES_AT_ONCE", 2)
+    reported: list[str] = []
+
+    async def story() -> None:
+        async with opened(tmp_path) as store:
+            store.report_lost(reported.append)
+            await store.mended()
+            await asyncio.sleep(0)
+            assert store._counting_anew is not None
+            await store._counting_anew
+
+    with_rotten(kept, tmp_path, "registers")
+    asyncio.run(story())
+    assert sorted(set(reported)) == sorted(kept[1])
