@@ -16,7 +16,7 @@ from impl.errors import AmberioError, BadBytes, DiskFull, NoQuorum, NotReady, Ou
 from impl.model import NO_BALLOT, Ballot, Head, ReplicaSet
 from impl.node.limits import Timing
 from impl.node.replica import records
-from impl.node.replica.naming import LOOKS, Naming
+from impl.node.replica.naming import Naming
 from impl.node.replica.replica import Replica
 from impl.node.request.attempts import AttemptMetrics, AttemptQueues, Leases
 from impl.node.request.deciding import Deciding
@@ -222,7 +222,7 @@ class Coordinator:
             states = {self._node_id: State(ballot, NO_BALLOT, None)}
         decide = partial(on_rejoin, path=path, ballot=ballot, states=states, group=group)
         recover = partial(on_recover, ballot=ballot, rejoin=decide)
-        async with self._naming.held(path, highest_accepted(states).head, LOOKS, may_be_lost=True):
+        async with self._naming.held(path, highest_accepted(states).head, may_be_lost=True):
             self._check_reply_epoch(operation)
             committed = await self._store.apply(path, operation.slot, decide, recover)
         records.take_over(self._store, path, operation.slot, states.values())
