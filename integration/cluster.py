@@ -214,7 +214,8 @@ class Nodes:
             health = self.ask(node, "GET", "/_/api/v1/healthz", timeout_s=2)
         except OSError:
             return False
-        return health.status == 200 or health.code == "NoQuorum"  # the others may be down, or start later
+        # the others may be down, or start later; and tests look at nodes that are catching up
+        return health.status == 200 or health.code == "NoQuorum" or b"catching up: " in health.body
 
     def _reaches_others(self, node: str) -> bool:
         statuses = {item["node_id"]: item["status"] for item in self.ask(node, "GET", "/_/api/v1/nodes").json["nodes"]}

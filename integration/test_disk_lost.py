@@ -88,7 +88,10 @@ def test_the_nodes_of_a_new_cluster_are_in_their_first_life_and_know_it_of_each_
 
 def is_back(nodes: Nodes, node: str) -> bool:
     try:
-        return "\namberio_rejoin_slots_behind 0.0\n" in nodes.ask(node, "GET", "/_metrics").body.decode()
+        is_healthy = nodes.ask(node, "GET", HEALTH).status == 200
+        has_caught_up = "\namberio_rejoin_slots_behind 0.0\n" in nodes.ask(node, "GET", "/_metrics").body.decode()
+        assert has_caught_up or not is_healthy, "an operator would go on to the next node"
+        return has_caught_up
     except OSError:
         return False  # the listener of the uninitialised node is closed, and the real one is not open yet
 

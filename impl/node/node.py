@@ -136,7 +136,7 @@ class Node:
             return "draining: an operator wants this node to get no new work"
         if self.node_id in self.membership().nodes("leaving"):
             return "leaving: its slots are moving to other nodes, and then it serves no more"
-        return self._status.wrong_clock() or self._coordinator.not_ready()
+        return self._status.wrong_clock() or self._coordinator.not_ready() or self._status.catching_up()
 
     def no_quorum(self) -> str | None:
         """Why this node can serve nothing though it is ready: it cannot reach enough others. None if it can serve."""

@@ -1,6 +1,6 @@
 """What a node says of itself and of the others: for operators and routing. Only the time matters for safety."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
@@ -38,7 +38,9 @@ class Status:
         quorums: Quorums,
         *,
         epochs: Epochs,
+        slots_behind: Callable[[], int],
     ) -> None:
+        self._slots_behind = slots_behind
         self._settings = settings
         self.epochs = epochs
         self._store = store
@@ -63,6 +65,11 @@ class Status:
         """The status of each disk of this node, by number."""
         full = self._room.full
         return {disk: _of_disk(is_up, disk in full) for disk, is_up in self._store.health.items()}
+
+    def catching_up(self) -> str | None:
+        """What this node has yet to recover after the loss of a disk. Meanwhile, no other must be stopped."""
+        behind = self._slots_behind()
+        return f"catching up: {behind} slots are being recovered from other nodes" if behind else None
 
     def no_quorum(self) -> str | None:
         """Why this node can serve nothing though it is ready: it cannot reach enough others. None if it can serve."""

@@ -138,6 +138,7 @@ SHOWN_BY: Final = {
     "parts-page-of-several-disks": "old-versions-kept",
     "probes-not-believed": "failure-detector",
     "promise-blocks-healing": "first-writes-missed",
+    "ready-while-catching-up": "disk-lost-slowly",
     "rebuild-drops-agreed-deletions": "rotten-page",
     "recovering-lost-registers": "rot-while-cut-off",
     "refused-duplicate-means-failed": "guest-sends-twice",

@@ -161,8 +161,6 @@ class Figures:
     def problems(self, disks: Sequence[DiskReport], lag: ArchiveLag | None) -> Iterator[str]:
         """What is wrong with the node's data."""
         yield from (f"disk {disk.disk} ({disk.path}): {disk.status}" for disk in disks if disk.status != "healthy")
-        if behind := self.total(metrics.REJOIN_SLOTS_BEHIND):
-            yield f"{behind} slots are being recovered from other nodes"
         if lost := self.total(metrics.REGISTERS_LOST):
             yield f"{lost} corrupt registers are not recovered yet"
         if damaged := self.total(metrics.STRIPES_DAMAGED):

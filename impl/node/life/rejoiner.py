@@ -83,9 +83,13 @@ class Rejoiner(Collector):
             return None
         return f"it lost its disk, and {', '.join(missing)} must learn of that first; start what is down"
 
+    def slots_behind(self) -> int:
+        """How many of this node's slots it has lost, and not recovered yet."""
+        return len(self._store.behind.intersection(self._topology.slots))
+
     def collect(self) -> Iterator[Metric]:
         """The progress of the recovery, for Prometheus."""
-        yield metrics.REJOIN_SLOTS_BEHIND.of(len(self._store.behind.intersection(self._topology.slots)))
+        yield metrics.REJOIN_SLOTS_BEHIND.of(self.slots_behind())
         yield metrics.REJOIN_PATHS.of(self.rejoined)
 
     async def look(self) -> None:

@@ -12,6 +12,7 @@ import structlog
 from prometheus_client.registry import Collector
 
 from impl.background import BackgroundMetrics, BackgroundTask, Rest, every
+from impl.cluster.epochs import Epochs
 from impl.cluster.handshake import NodeIdentity
 from impl.cluster.metrics import LinkMetrics
 from impl.cluster.registry.embedded import Cluster
@@ -84,9 +85,9 @@ async def start_node(
     common = gather(settings, topology_of(identity, epochs), opened, doors)
     serving = build(common, opened.rounds)
     quorums = Quorums(common.topology, common.peers)
-    status = Status(settings, common.store, opened.room, common.liveness, common.peers, quorums, epochs=epochs)
     tiering = await _tiering(common, serving) if settings.archive.kind != "none" else None
     rejoiner = _rejoiner(common, serving)
+    status = _status(common, opened.room, quorums, epochs, rejoiner)
     upkeep = _upkeep(common, serving, tiering, opened.room)
     server = _peer_server(common, serving, upkeep)
     striping = server.shards = Striping(common, serving, lambda: upkeep.gc.grace_s, upkeep.until_collection)
@@ -141,6 +142,13 @@ async def start_node(
     for service in logged:
         running.run(service)
     return running
+
+
+def _status(common: Common, room: Room, quorums: Quorums, epochs: Epochs, rejoiner: Rejoiner) -> Status:
+    behind = rejoiner.slots_behind
+    return Status(
+        common.settings, common.store, room, common.liveness, common.peers, quorums, epochs=epochs, slots_behind=behind
+    )
 
 
 def _peer_server(common: Common, serving: Serving, upkeep: "_Upkeep") -> PeerServer:

@@ -254,6 +254,8 @@ class SimCluster:
             node.check_parts(self._paths, self._may_lack_parts)
             if inside := node.inside():
                 self._problems += self.operators.audit(inside.running.node.membership())
+                if inside.is_ready_too_soon:
+                    self._problems.append(f"{node.name} says that it is ready, and has not caught up")
         if self._settings.bodies.rules:
             self._watch_removals()
         self.loop.call_later(WATCH_EVERY_S, self._keep_watch, context=contextvars.Context())

@@ -77,6 +77,13 @@ class Inside:
         return len(self._store.behind)
 
     @property
+    def is_ready_too_soon(self) -> bool:
+        """Does it pass its health check while it lacks slots, so that an operator would stop the next node?"""
+        node = self.running.node
+        groups = node.membership().groups
+        return any(node.node_id in groups[slot].nodes for slot in self._store.behind) and node.not_ready() is None
+
+    @property
     def background(self) -> list[BackgroundTask]:
         """Its background tasks, started or not."""
         return self.running.background._tasks

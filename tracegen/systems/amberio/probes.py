@@ -20,8 +20,11 @@ IS_OUT: Final = (b"is not a member", b"leaving: ")
 
 
 def says_ready(answer: Answer) -> bool:
-    """Does this answer to a health check report that the node is healthy, or only lacks a quorum, or a place?"""
-    return answer.status == 200 or any(reason in answer.body for reason in (b'"NoQuorum"', *IS_OUT))
+    """Does this answer to a health check report that the node is healthy, or only lacks a quorum, or a place?
+
+    One that is catching up counts, too: it serves, and faults must be able to meet it then.
+    """
+    return answer.status == 200 or any(reason in answer.body for reason in (b'"NoQuorum"', b"catching up: ", *IS_OUT))
 
 
 async def until_ready(node: str, address: tuple[str, int], death: Callable[[], str | None], log: Path) -> None:
