@@ -215,7 +215,7 @@ def _with_rowids(connection: apsw.Connection) -> None:
 
 
 def _with_summaries(connection: apsw.Connection) -> None:
-    """Indexes are made before the rows: after them, SQLite would sort each in the system's temporary directory."""
+    """Indexes are made before the rows: after them, SQLite would sort each in memory."""
     indexes = _other_indexes(connection)
     connection.execute(";".join(f"DROP INDEX {name}" for name in indexes))
     connection.execute(";".join((_SUMMARIES, *indexes.values(), _OBJECTS_WITH_SUMMARIES)))
@@ -283,8 +283,8 @@ def format_of(connection: apsw.Connection, file: Path, may_migrate: bool = True)
 def migrate(connection: apsw.Connection, file: Path, seen: int, vfs: str | None = None) -> None:
     """Bring the database from the format `seen` to FORMAT. No other connection may have it open.
 
-    Raises DiskFull if there is no room for the backup, and ConfigError if it cannot be made; then nothing has changed,
-    except that rotten pages are mended. Raises apsw.Error if the disk fails.
+    Raises DiskFull, and ConfigError if the backup cannot be made; then the registers are as they were, except that
+    rotten pages are mended. Raises apsw.Error if the disk fails.
     """
     if seen == FORMAT:
         return
@@ -310,10 +310,16 @@ def migrate(connection: apsw.Connection, file: Path, seen: int, vfs: str | None 
 
 
 def _step_up(connection: apsw.Connection, of: int, to: int) -> None:
-    with transaction(connection):
-        for step in FORMATS[of:to]:
-            step(connection)
-        connection.pragma("user_version", to)
+    connection.pragma("temp_store", "memory")  # some 25 bytes a row; the system's temporary directory may be tiny
+    try:
+        with transaction(connection):
+            for step in FORMATS[of:to]:
+                step(connection)
+            connection.pragma("user_version", to)
+    except apsw.FullError:
+        raise DiskFull(f"{connection.filename}: the disk is too full to write format {to}; make room") from None
+    finally:
+        connection.pragma("temp_store", "default")
 
 
 def backup_of(file: Path, number: int) -> Path:

@@ -198,6 +198,15 @@ def test_without_room_for_a_backup_nothing_is_changed(tmp_path: Path, monkeypatc
     assert format_of(file) == 1 and not migrate.backup_of(file, 1).exists()
 
 
+def test_a_disk_that_fills_during_the_migration_is_not_taken_for_damaged(tmp_path: Path) -> None:
+    make_old(file := tmp_path / "registers.db", old_rows())
+    connection = apsw.Connection(str(file))
+    connection.pragma("max_page_count", connection.pragma("page_count"))
+    with pytest.raises(DiskFull, match="make room"):
+        migrate.migrate(connection, file, 1)
+    assert is_as_it_was(connection)
+
+
 def test_an_older_format_is_refused_and_left_alone_unless_migration_is_allowed(tmp_path: Path) -> None:
     file = tmp_path / "registers.db"
     make_old(file, old_rows())
