@@ -11,6 +11,7 @@ from impl import metrics
 from impl.tests.moved import assert_moved
 from integration.changing import Changing, under_load
 from integration.cluster import running, wait_until
+from integration.test_disk_lost import accepted
 
 pytestmark = pytest.mark.deep
 
@@ -159,3 +160,18 @@ def test_a_single_node_of_an_earlier_version_grows_into_three_replicas(
         nodes.kill("n1")
         assert {path: nodes.get("n3", path).body for path in BODIES} == BODIES
         assert nodes.put("n3", "forgotten", b"").json["generation"] == 3, "the slot's floor has moved, too"
+
+
+def test_an_object_that_is_lost_stops_a_move_but_keeps_no_other_from_being_copied(tmp_path: Path) -> None:
+    with running(Changing(tmp_path, 3, replication={"total_slots": 4})) as nodes:
+        assert nodes.put("n1", "a-lost", bytes(100_000)).status == 201
+        assert {nodes.put("n1", f"kept/{number}", b"x").status for number in range(150)} == {201}
+        wait_until(lambda: len(list(nodes.root.glob("disks/*/slots/*/parts/*[!p]"))) == 3)
+        for file in nodes.root.glob("disks/*/slots/*/parts/*"):
+            file.unlink()
+        nodes.json("members", "replace", "n3", "n4", "--address", nodes.address("n4"))
+        nodes.start("n4")
+        wait_until(lambda: "a-lost" in str(nodes.amberio("members", "status")))
+        assert accepted(nodes, "n4") == 150
+        assert nodes.delete("n1", "a-lost").status == 200
+        nodes.settle()

@@ -28,6 +28,8 @@ from impl.storage.floors import raised_floor
 
 PATHS_AT_ONCE_MAX: Final = 32
 """A larger batch would be a little cheaper, but clients wait while a node handles it (ci/bench/replacing.py)."""
+FAILED_MAX: Final = 10_000
+"""How many paths that cannot be copied are passed over, and tried again at the end."""
 SLOTS_AT_ONCE: Final = 16
 PATH_BYTES_MIN: Final = 4 * 1024
 """What a path counts against the rate at least: a page of the database."""
@@ -63,6 +65,7 @@ class Transfer:
         self._without_parts = list(self._sources)
         self._after: str | None = ""
         self._copied: set[str] = set()
+        self._failed: set[str] = set()
 
     async def run(self) -> None:
         """Copy what is left. Raises AmberioError, also if the move is paused or over."""
@@ -75,6 +78,7 @@ class Transfer:
         while self._after is not None:
             self._after = await self._take_paths(self._after)
             self._copied.clear()
+        await self._take_failed()
         # a read lease of a path without a row was recalled by no round, and the target knows nothing of it
         clock = self._common.clock
         await clock.sleep(max(0.0, self._fenced_s + GRANT_MS / 1000 - clock.monotonic_s()))
@@ -150,9 +154,19 @@ class Transfer:
         failures = []
         for first in range(0, len(paths), PATHS_AT_ONCE_MAX):
             failures += await self._take_batch(paths[first : first + PATHS_AT_ONCE_MAX], fenced)
+        if len(self._failed) + len(failures) > FAILED_MAX:
+            raise NotReady(f"more than {FAILED_MAX} paths are not copied, such as {failures[0]}")
+        self._failed |= listed - self._copied
+        return until
+
+    async def _take_failed(self) -> None:
+        """Try again what was passed over, so that an object that is lost keeps no other from being copied."""
+        paths, failures = sorted(self._failed), []
+        for first in range(0, len(paths), PATHS_AT_ONCE_MAX):
+            failures += await self._take_batch(paths[first : first + PATHS_AT_ONCE_MAX], self._slots_of)
+            self._failed -= self._copied
         if failures:
             raise NotReady(f"{len(failures)} paths are not copied, such as {failures[0]}")
-        return until
 
     async def _take_batch(self, paths: Sequence[str], fenced: Mapping[str, Collection[int]]) -> list[str]:
         """Returns a line for each path that is not copied."""
