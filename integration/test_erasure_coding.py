@@ -134,6 +134,17 @@ def test_a_cluster_is_not_healthy_until_the_shards_of_a_new_disk_are_rebuilt(tmp
         assert len(nodes.files("shards", "n2")) == 30
 
 
+def test_heal_rebuilds_shards_that_are_missing(tmp_path: Path) -> None:
+    with running(Coded(tmp_path, 3, more={"bodies": {"rs": {"k": 2, "m": 1}}})) as nodes:
+        assert {nodes.put("n1", f"kept/{number}", os.urandom(100_000)).status for number in range(4)} == {201}
+        wait_until(lambda: len(nodes.files("shards")) == 12)
+        nodes.wait_for("healthy")
+        for file in nodes.files("shards", "n2"):
+            file.unlink()
+        assert nodes.amberio("heal").code == 0
+        assert len(nodes.files("shards", "n2")) == 4
+
+
 def test_versions_are_converted_and_back_and_clients_see_no_change(tmp_path: Path) -> None:
     def restart_with(bodies: object) -> None:
         nodes.more = {"bodies": bodies}

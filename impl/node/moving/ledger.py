@@ -6,7 +6,8 @@ eviction is on. A node keeps a slot on one disk, so losses of disks and of nodes
 
 Of a coded body, every shard is read instead. Such an object survives what both its head and its weakest stripe do.
 
-A pass that *mends* sends an object again if a replica that answers, and is to keep it, has no good copy.
+A pass that *mends* sends an object again if a replica that answers, and is to keep it, has no good copy, and
+rebuilds shards that are missing.
 """
 
 import asyncio
@@ -22,7 +23,8 @@ from impl.model import PartRef, ReplicaSet, replicated, slot_of
 from impl.node.life.wiring import Common, Serving
 from impl.node.moving.calls import Calls, CheckPart, CheckRows, Copies, Copy, outcomes
 from impl.node.moving.throttle import Throttle
-from impl.node.striping.holders import Holders, copies_in
+from impl.node.striping.holders import copies_in
+from impl.node.striping.wiring import Striping
 from impl.protocol import striping
 
 IN_FLIGHT_S: Final = 0.2
@@ -87,12 +89,13 @@ class Durability(msgspec.Struct):
 class Ledger:
     """Verifies copies on all nodes. `latest` is this node's last pass."""
 
-    def __init__(self, common: Common, serving: Serving, calls: Calls, throttle: Throttle, holders: Holders) -> None:
+    def __init__(self, common: Common, serving: Serving, calls: Calls, throttle: Throttle, stripes: Striping) -> None:
         self._epochs = common.record.epochs
         self._serving = serving
         self._calls = calls
         self._throttle = throttle
-        self._holders = holders
+        self._holders = stripes.holders
+        self._repair = stripes.repair
         self._clock = common.clock
         self.latest = Durability()
 
@@ -163,7 +166,7 @@ class Ledger:
             entries |= await self._again(mended, newest, answers)
         for path, entry in entries.items() if with_shards else ():
             if stripes := [ref for ref in dict.fromkeys(newest[path].parts) if ref.code is not None]:
-                entries[path] = msgspec.structs.replace(entry, shards=await self._shards(entry.slot, stripes))
+                entries[path] = msgspec.structs.replace(entry, shards=await self._shards(entry.slot, stripes, mends))
         return [*entries.values(), *self._lost([path for path in paths if not found[path]], answers)]
 
     def _lost(self, without_copies: list[str], answers: Mapping[str, Copies]) -> Iterator[Entry]:
@@ -194,15 +197,16 @@ class Ledger:
                 await self._throttle.spend(ref.size_bytes)
         return True
 
-    async def _shards(self, slot: int, stripes: Sequence[PartRef]) -> Shards:
+    async def _shards(self, slot: int, stripes: Sequence[PartRef], mends: bool) -> Shards:
         racks = {member.node: member.rack for member in self._epochs.current.members}
         domains: tuple[Callable[[str], str], ...] = (str, racks.__getitem__)
         found = []
         for stripe in stripes:
             code = code_of(stripe)
-            async with self._throttle.batch():
-                copies = copies_in(await self._holders.survey(slot, stripe, verifies=True))
-            await self._throttle.spend(stripe.size_bytes)
+            copies = await self._verified(slot, stripe)
+            if mends and len({index for _, index in copies}) < code.width:
+                await self._repair(slot, stripe)
+                copies = await self._verified(slot, stripe)
             verified = len({index for _, index in copies})
             # in a thread, as wide codes with local groups take long
             losses = [await asyncio.to_thread(striping.survives, code, copies, of) for of in domains]
@@ -210,6 +214,12 @@ class Ledger:
             found.append(Shards(str(code), code.width, verified, verified - code.k, holders, Survives(*losses)))
         weakest = min(found, key=lambda each: each.verified - each.width)
         return msgspec.structs.replace(weakest, survives=_weakest([each.survives for each in found]))
+
+    async def _verified(self, slot: int, stripe: PartRef) -> Collection[striping.Copy]:
+        async with self._throttle.batch():
+            copies = copies_in(await self._holders.survey(slot, stripe, verifies=True))
+        await self._throttle.spend(stripe.size_bytes)
+        return copies
 
     def _copies(self, path: str, answers: Mapping[str, Copies]) -> dict[str, Copy]:
         replicas = self._locate(path)[1].nodes

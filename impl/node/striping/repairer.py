@@ -135,13 +135,13 @@ class Repairer:
         queue = iter(stripes)
 
         async def work() -> int:
-            return sum([not await self._repair(slot, stripe) for slot, stripe in queue])
+            return sum([not await self.repair(slot, stripe) for slot, stripe in queue])
 
         async with asyncio.TaskGroup() as tasks:
             workers = [tasks.create_task(work()) for _ in range(REPAIRS_AT_ONCE)]
         return sum(worker.result() for worker in workers)
 
-    async def _repair(self, slot: int, stripe: PartRef) -> bool:
+    async def repair(self, slot: int, stripe: PartRef) -> bool:
         """Bring a stripe as near to its homes as the nodes that answer allow; True if nothing is left to do."""
         code = shard.code_of(stripe)
         held = await self._holders.survey(slot, stripe)

@@ -87,6 +87,7 @@ class Striping:
             topology, holders, homes, garbage, totals, schedule=repairs, pace=pace, liveness=liveness, tracer=tracer
         )
         self._holder.on_damage = self._repairer.hint
+        self.repair = self._repairer.repair
         converter = Converter(
             topology,
             store,
