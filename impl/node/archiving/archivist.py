@@ -155,24 +155,24 @@ class Archivist:
         self._store.backlog.grew.clear()
         after = NOTHING_AFTER
         waiting: set[str] = set()
-        oldest_ms: int | None = None
-        while True:
+        # under steady writes the queue has no end, yet what is passed over must get another turn
+        rows_max = self._store.backlog.registers + PAGE_MAX
+        while len(waiting) < rows_max:
             page = await self._store.unshipped(after, PAGE_MAX)
+            oldest = await self._store.unshipped(NOTHING_AFTER, 1) if waiting else page
+            self._oldest_ms = oldest[0].since_ms if oldest else None
             for row in page:
-                oldest_ms = row.since_ms if oldest_ms is None else oldest_ms
                 waiting.add(row.path)
                 if not self._is_due(row):
                     continue
                 await self._limit.acquire()
                 if self._clock.monotonic_s() < self._paused_until_s:
                     self._limit.release()
-                    self._oldest_ms = oldest_ms
                     return
                 self._begin(row.path, self._is_ours(row))
             if len(page) < PAGE_MAX:
                 break
             after = page[-1].since_ms, page[-1].path
-        self._oldest_ms = oldest_ms
         if not waiting:
             self._waiting_since_s, self._is_left_over = self._clock.monotonic_s(), False
         for gone in (self._waits_since_s.keys() | self._again.keys() | self._left | self._asked) - waiting:

@@ -8,6 +8,7 @@ import pytest
 
 from impl.archive.settings import ArchiveSettings
 from impl.errors import AmberioError, ArchiveRefused, ArchiveThrottled, ArchiveUnavailable, DiskFull, NoQuorum
+from impl.model import Unshipped
 from impl.node.archiving import archivist as archiving
 from impl.node.tests.test_records import SLOT, UNSHIPPED, Others, archivist, run
 from impl.protocol.tiering import on_confirm, on_settle
@@ -50,6 +51,30 @@ def test_a_path_waits_after_a_full_disk_no_longer_than_that_was_full(tmp_path: P
                 here.now_s += 0.25
             assert here.tried_s[-1] <= 2 * full_s + 1
             assert len(here.tried_s) < 10, "it leaves the disk alone"
+
+    run(tmp_path, story)
+
+
+def test_under_steady_writes_a_pass_ends_and_the_lag_is_that_of_what_still_waits(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(archiving, "PAGE_MAX", 2)
+
+    async def story(store: RegisterStore) -> None:
+        here = Here(0.0)
+        ships, oldest_ms = archivist(store, here, here), [0]
+
+        async def endless(after: tuple[int, str], limit: int) -> list[Unshipped]:
+            """With each page, two writes have been shipped and two have come."""
+            oldest_ms[0] += limit if limit > 1 else 0
+            assert oldest_ms[0] < 100, "the pass does not end"
+            first_ms = max(after[0] + 1, oldest_ms[0])
+            return [Unshipped(at_ms, f"p{at_ms}", SLOT, 1) for at_ms in range(first_ms, first_ms + limit)]
+
+        monkeypatch.setattr(store, "unshipped", endless)
+        await ships.ship_due()
+        await ships.close()
+        assert ships._oldest_ms == oldest_ms[0] > 2
 
     run(tmp_path, story)
 
