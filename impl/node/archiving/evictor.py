@@ -35,6 +35,9 @@ from impl.storage.uses import Part
 from impl.trace import Tracer
 
 EVERY_S: Final = 1.0
+REST_FACTOR: Final = 10
+REST_MOST_S: Final = 30.0
+"""A look reads the size of every part. If it frees nothing, the next waits so many times as long, up to this."""
 LOW_MARK: Final = 0.9
 """Evict down to this share of the limit, so that not every new part triggers a pass."""
 FILES_MAX: Final = 100_000
@@ -81,6 +84,7 @@ class Evictor(Collector):
         self._clock = clock
         self._measured_at: tuple[int, int] | None = None
         self._size_bytes = 0
+        self._rests_until_s = 0.0
         self._first_batch = 0
         self._evicted = 0
         self._evicted_bytes = 0
@@ -94,17 +98,20 @@ class Evictor(Collector):
         yield metrics.EVICTED_BYTES.of(self._evicted_bytes)
 
     async def look_if_stored(self) -> None:
-        """Run `look`, unless we were below the limit and have gained no parts or slots. Raises InternalError."""
+        """Run `look`, unless resting, or below the limit without new parts or slots. Raises InternalError."""
         if self.looks_for_transitioned:
             self.looks_for_transitioned = False
             if sizes := await self._transitioned():
                 self._measured_at = None
                 await self._evict_among(sizes, sum(sizes.values()))
         now = self._parts.stored_bytes, self._topology.epoch
-        if now == self._measured_at and self._size_bytes <= self._above_bytes:
+        began_s, evicted = self._clock.monotonic_s(), self._evicted
+        if began_s < self._rests_until_s or (now == self._measured_at and self._size_bytes <= self._above_bytes):
             return
         self._measured_at = now
         await self.look()
+        if evicted == self._evicted:
+            self._rests_until_s = began_s + min(REST_FACTOR * (self._clock.monotonic_s() - began_s), REST_MOST_S)
 
     async def look(self) -> None:
         """If the parts exceed the limit, evict the least recently used that may go. Raises InternalError, NoQuorum."""

@@ -293,6 +293,20 @@ def test_a_part_that_is_named_again_while_it_is_collected_stays_whatever_the_evi
     asyncio.run(story())
 
 
+def test_an_evictor_that_can_free_nothing_rests_for_longer_than_it_has_looked(tmp_path: Path) -> None:
+    async def story() -> None:
+        async with running(tmp_path) as node:
+            took_s = []
+            for rest_s in (0.0, 0.0, evictor.REST_MOST_S):
+                await node.clock.sleep(rest_s)
+                began_s = node.clock.monotonic_s()
+                await node.evictor.look_if_stored()
+                took_s.append(node.clock.monotonic_s() - began_s)
+            assert [each > 0 for each in took_s] == [True, False, True] and node.there() == set(PATHS)
+
+    asyncio.run(story())
+
+
 def test_eviction_reaches_every_part_if_one_pass_cannot_hold_them_all(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
