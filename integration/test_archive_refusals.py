@@ -42,6 +42,8 @@ def test_an_object_that_the_archive_refuses_for_ever_stops_no_other_write(tmp_pa
             nodes.start("n1")
             assert (state()["set_aside"], state()["pending"], state()["oldest_s"]) == (2, 0, 0.0)
             assert [item["path"] for item in state()["refused"]] == ["bucket/private/a", "bucket/private/b//c"]
+            rest = nodes.ask("n1", "GET", f"{STATE}?after=bucket%2Fprivate%2Fa").json["refused"]
+            assert [item["path"] for item in rest] == ["bucket/private/b//c"]
             assert "403" in state()["refused"][0]["reason"]
             assert nodes.put("n1", "bucket/public", b"new").status == 201
             until(lambda: body_in_archive(moto, nodes, "bucket/public") == b"new", "the others are not shipped")

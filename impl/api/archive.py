@@ -17,7 +17,7 @@ PREFIX: Final = "/_/api/v1/archive"
 BLOBS: Final = PREFIX + "/blobs/"
 RESTORE: Final = PREFIX + "/restore/"
 REFUSED_MAX: Final = 100
-"""How many of the refused paths are listed; `set_aside` counts them all."""
+"""How many of the refused paths are listed at a time, from the one `after`; `set_aside` counts them all."""
 
 
 class Range(msgspec.Struct, frozen=True):
@@ -95,7 +95,8 @@ class ArchiveApi:
 
     async def status(self, request: Request) -> Answer:
         """What is waiting on this node to be shipped, what the archive refuses, and the progress of the import."""
-        named = await self._operations.refusals.named(REFUSED_MAX)
+        after = arguments.query_arguments(request.query).get("after", "")
+        named = await self._operations.refusals.named(after, REFUSED_MAX)
         refused = [RefusedItem(path, why.reason, why.since_ms, why.is_dropped) for path, why in named]
         return json_answer(200, {**msgspec.to_builtins(self._operations.lag()), "refused": refused})
 

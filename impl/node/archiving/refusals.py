@@ -129,9 +129,9 @@ class Refusals:
             self._peers.report_refused(others, Refused(path, generation, why))
         return committed.taken
 
-    async def named(self, limit: int) -> list[tuple[str, SetAside]]:
-        """The first `limit` paths that are set aside here, and why."""
-        return await self._store.set_aside("", limit)
+    async def named(self, after: str, limit: int) -> list[tuple[str, SetAside]]:
+        """The next `limit` paths that are set aside here, and why."""
+        return await self._store.set_aside(after, limit)
 
     async def retry(self, path: str) -> Shipped:
         """Ship a path now. Raises what Shipper does, and NeverWritten."""
