@@ -101,6 +101,12 @@ def is_read(site: Site) -> bool:
     return bool(site.fields["operation"] == "read")
 
 
+def found_a_write(site: Site) -> bool:
+    """Had the node accepted what a write made? A read may leave a vacant head, which is never shipped."""
+    proposals = (entry.fields for entry in site.before if entry.kind in ("Propose", "Claim"))
+    return any(each["ballot"] == site.fields["was_accepted"] and each["outcome"] == "applied" for each in proposals)
+
+
 def after_collect(site: Site) -> bool:
     """Has this node already forgotten this path?"""
     return _forgotten(site) is not None
@@ -352,7 +358,7 @@ ALTERATIONS: Final[list[Alteration]] = [
     *found("Collect"),
     *stated("Collect", "was_archived", "was_settled"),
     Alteration("Collect", "is_tiered", "where nothing was shipped", lambda site: True, NOTHING_TO_SHIP).where(
-        lambda site: site.fields["was_archived"] == 0 and site.fields["was_generation"] > 0
+        lambda site: site.fields["was_archived"] == 0 and found_a_write(site)
     ),
     *carried("Collect", "read"),
     *counted("Collect"),
