@@ -65,8 +65,8 @@ def test_an_excluded_node_is_taken_back_by_a_restart(nodes: Nodes) -> None:
         asyncio.run(exclude(nodes, "n3", cluster_id))
     nodes.stop("n3")
     nodes.start("n3")  # returns once it reaches the others
-    assert nodes.ask("n3", "GET", HEALTH).status == 200
     back(nodes, "n3")
+    assert nodes.ask("n3", "GET", HEALTH).status == 200
     nodes.stop("n1")  # so n3 must vote
     for path, body in bodies.items():
         assert nodes.get("n3", path).body == body
