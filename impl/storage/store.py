@@ -6,9 +6,10 @@ What happens in between is in `registers.py` (single registers) and `queries.py`
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from typing import Final
 
-from impl.errors import AmberioError
+from impl.errors import AmberioError, RegisterLost
 from impl.model import Register, slot_of
 from impl.protocol import events
 from impl.protocol.acceptor import Step
@@ -122,8 +123,10 @@ class RegisterStore(Acceptors):
     async def await_steps(self) -> None:
         # a step that is not taken waits behind those of its path
         for path in (*self._cold, *self._in_flight):
-            if path in self._cold or path in self._in_flight:
-                await self.apply(path, self._slot_of(path), lambda register: Step(register, False, None))
+            while path in self._cold or path in self._in_flight:
+                with suppress(RegisterLost):  # the steps ahead have failed, except one that recovers the register
+                    await self.apply(path, self._slot_of(path), lambda register: Step(register, False, None))
+                    break
 
     def _publish_floors(self, floors: Mapping[int, Register]) -> None:
         self._floors |= raised_floors(self._floors, floors.items())

@@ -101,6 +101,21 @@ def test_a_register_that_was_lost_before_anyone_listened_is_reported(tmp_path: P
     asyncio.run(story())
 
 
+@pytest.mark.parametrize("is_recovered", [False, True])
+def test_waiting_for_steps_outlasts_a_row_that_turns_out_to_be_rotten(tmp_path: Path, is_recovered: bool) -> None:
+    async def story() -> None:
+        await kept(tmp_path)
+        rot(tmp_path, "head = x'c1'")
+        ended: list[Any] = []
+        async with opened(tmp_path) as store:
+            recover = recovering(10_000_000) if is_recovered else None
+            store.apply_then("rotten", 0, preparing("rotten", 9), ended.append, recover)
+            await store.await_steps()
+            assert [isinstance(each, RegisterLost) for each in ended] == [not is_recovered]
+
+    asyncio.run(story())
+
+
 @pytest.mark.parametrize("change", ["body = x'00'", "head = x'c1'", "accepted_round = 3", "promised_node = x'ff'"])
 def test_a_lost_register_neither_promises_nor_accepts_nor_reports_before_it_is_recovered(
     tmp_path: Path, change: str
