@@ -4,8 +4,9 @@ import os
 import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -13,6 +14,7 @@ from integration.clients import (
     SIZES,
     Place,
     assert_same,
+    boto3_at,
     digests,
     keys_of,
     large_file,
@@ -35,6 +37,7 @@ pytestmark = [
     pytest.mark.clients,
     pytest.mark.skipif(not os.access("/dev/fuse", os.W_OK), reason="there is no /dev/fuse to mount with"),
 ]
+UPLOADS_S = 300.0
 
 
 @contextmanager
@@ -59,31 +62,48 @@ def mounted(client: str, url: str, bucket: str, home: Path) -> Iterator[Path]:
             daemon.kill()
 
 
-def work_in(root: Path) -> None:
-    """Create, append, overwrite in place, rename and delete. Truncating zeroes a file in s3fs 1.90, with moto too."""
+def work_in(root: Path) -> Iterator[None]:
+    """Create, append, overwrite in place, delete and rename; yields after each step.
+
+    Nothing is truncated: that zeroes a file in s3fs 1.90, with moto too.
+    """
     plant(root / "tree", SIZES.files // 3)
     large_file(root / "large", SIZES.large_bytes)
+    yield
     with (root / "large").open("r+b") as file:
         file.seek(SIZES.large_bytes // 2)
         file.write(b"in place")
     for name in ("log", "log", "gone"):
         with (root / name).open("ab") as file:
             file.write(b"a line\n")
+        yield
     (root / "gone").unlink()
     (root / "tree").rename(root / "moved")
+    yield
+
+
+def await_uploads(client: Any, bucket: str, expected: dict[str, str]) -> None:
+    """Wait until the bucket has these files. rclone uploads a file only after `close` has returned."""
+
+    def files() -> dict[str, str]:
+        return {key: md5 for key, md5 in digests(client, bucket).items() if key[-1] != "/"}
+
+    with suppress(AssertionError):  # the next line says what differs
+        wait_until(lambda: files() == expected, UPLOADS_S)
+    assert_same(files(), expected)
 
 
 @on_three_nodes
 @pytest.mark.parametrize("client", ["s3fs", "rclone"])
 def test_a_mount_behaves_like_a_local_directory(client: str, place: Place, bucket: str, tmp_path: Path) -> None:
     encrypt_by_default(place.client(), bucket)
-    work_in(local := tmp_path / "local")
+    local = tmp_path / "local"
     with (
         place.midway(bucket, ["large"], SIZES.large_bytes // 2) as url,
         mounted(client, url, bucket, tmp_path / "writer") as point,
     ):
-        work_in(point)
-    assert_same({key: md5 for key, md5 in digests(place.client(), bucket).items() if key[-1] != "/"}, tree(local))
+        for _ in zip(work_in(local), work_in(point), strict=True):
+            await_uploads(boto3_at(place.spared[0]), bucket, tree(local))
     with mounted(client, place.urls[-1], bucket, tmp_path / "reader") as point, ThreadPoolExecutor(4) as readers:
         pieces = spans(SIZES.large_bytes, SIZES.reads)  # as goofys: many ranges at once, most of them abandoned early
         found = readers.map(lambda piece: md5s_of(point / "large", [piece])[0], pieces)
