@@ -2,6 +2,7 @@
 
 import shutil
 import subprocess
+import tempfile
 from functools import cache
 from pathlib import Path
 
@@ -25,6 +26,28 @@ def need(*commands: str) -> None:
     reason = _why_not(*commands)
     if reason is not None:
         pytest.skip(reason)
+
+
+def unpacked(*packages: str) -> Path:
+    """A directory with the files of these Debian packages, which are not installed. Skips the test if apt has none.
+
+    All are of the version that apt offers for the first one, so they fit together whatever this machine has installed.
+    """
+    place = ROOT / ".venv-clients" / packages[0]
+    script = """
+        version=$(apt-cache show --no-all-versions "$1" | sed -n 's/^Version: //p')
+        apt-get download "${@/%/=$version}"
+        for file in *.deb; do dpkg-deb --extract "$file" files; done
+    """
+    if not place.exists():
+        place.parent.mkdir(exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=place.parent) as scratch:
+            command = ["bash", "-euc", script, "unpack", *packages]
+            done = subprocess.run(command, cwd=scratch, capture_output=True, text=True, timeout=INSTALL_S, check=False)
+            if done.returncode != 0:
+                pytest.skip(f"{', '.join(packages)} cannot be downloaded: {done.stderr.strip()}")
+            Path(scratch, "files").rename(place)
+    return place
 
 
 def from_conda_forge(command: str, package: str = "", pattern: str = "") -> str:

@@ -6,12 +6,12 @@ import subprocess
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import cache
 from pathlib import Path
 
 from integration.block.nodes import run
-from integration.packages import ROOT, need
+from integration.packages import need, unpacked
 
-KERNEL = ROOT / "build/guest-kernel"
 HOST = "10.0.2.2"
 """Where the guest finds this machine's 127.0.0.1."""
 MODULES = ("virtio_pci", "virtio_blk", "virtio_net", "crc32c_generic", "ext4", "nvme-tcp")
@@ -30,16 +30,18 @@ while read -r line; do eval "$line"; echo "ended $?"; done
 """
 
 
+@cache
+def _kernel() -> Path:
+    """The files of Debian's cloud kernel. Not installed: it must not become this machine's kernel."""
+    (package,) = re.findall(r"Depends: (\S+)", run("apt-cache", "depends", "linux-image-cloud-amd64"))
+    return unpacked(package)
+
+
 def build(directory: Path) -> None:
     """Make `initramfs`, and `root`, an ext4 image."""
     need(
         "qemu-system-x86_64=qemu-system-x86", "busybox", "sqlite3", "nvme=nvme-cli", "mke2fs=e2fsprogs", "dpkg-deb=dpkg"
     )
-    if not KERNEL.exists():  # unpacked, and not installed: it must not become this machine's kernel
-        (package,) = re.findall(r"Depends: (\S+)", run("apt-cache", "depends", "linux-image-cloud-amd64"))
-        run("sh", "-c", f"cd {directory} && apt-get download {package} && dpkg-deb -x *.deb kernel")
-        KERNEL.parent.mkdir(exist_ok=True)
-        shutil.move(directory / "kernel", KERNEL)
     early = _tree(directory / "early", INIT, "busybox")
     for number, module in enumerate(dict.fromkeys(file for name in MODULES for file in _with_dependencies(name))):
         shutil.copy(module, early / f"modules/{number:02}.ko")
@@ -63,7 +65,7 @@ def _tree(root: Path, init: str, *programs: str) -> Path:
 
 def _with_dependencies(name: str) -> Iterator[Path]:
     """The files of a module in the order of loading; none if it is built in."""
-    for file in KERNEL.rglob(f"{name}.ko"):
+    for file in _kernel().rglob(f"{name}.ko"):
         for needed in re.findall(rb"depends=([\w,-]*)\0", file.read_bytes())[0].decode().split(","):
             yield from _with_dependencies(needed)
         yield file
@@ -100,7 +102,7 @@ def booted(directory: Path, root_uri: str) -> Iterator[Guest]:
     """Boot with this root device. The guest loses power at the end."""
     command = (
         "qemu-system-x86_64 -accel tcg -m 256 -nodefaults -display none -serial stdio -no-reboot "
-        f"-kernel {next(KERNEL.glob('boot/vmlinuz*'))} -initrd {directory}/initramfs "
+        f"-kernel {next(_kernel().glob('boot/vmlinuz*'))} -initrd {directory}/initramfs "
         f"-drive file={root_uri},format=raw,if=virtio -netdev user,id=net -device virtio-net-pci,netdev=net,romfile="
     )
     options = ("-append", "console=ttyS0 loglevel=1 panic=-1 mitigations=off cryptomgr.notests no_timer_check")

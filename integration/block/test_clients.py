@@ -9,7 +9,7 @@ import pytest
 from impl import metrics
 from impl.tests.moved import assert_moved
 from integration.block.nodes import MIB, BlockNodes, assert_identical, qemu_io, run
-from integration.packages import need
+from integration.packages import need, unpacked
 
 pytestmark = pytest.mark.clients
 
@@ -110,8 +110,12 @@ def test_limits_show_in_statistics_and_metrics(nodes: BlockNodes) -> None:
     )
 
 
-def test_qemu_is_redirected_to_the_holder_and_writes_an_image_by_iscsi(nodes: BlockNodes, tmp_path: Path) -> None:
-    need("/usr/share/doc/qemu-block-extra=qemu-block-extra")
+def test_qemu_is_redirected_to_the_holder_and_writes_an_image_by_iscsi(
+    nodes: BlockNodes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    qemu = unpacked("qemu-block-extra", "qemu-utils")  # the iSCSI module loads only into a QEMU of the same build
+    monkeypatch.setenv("PATH", str(qemu / "usr/bin"), prepend=os.pathsep)
+    monkeypatch.setenv("QEMU_MODULE_DIR", str(next(qemu.glob("usr/lib/*/qemu"))))
     (image := tmp_path / "image").write_bytes(os.urandom(3 * MIB) + bytes(MIB))
     nodes.do("volumes create lun 4M")
     nodes.do("volumes attach lun n3")
