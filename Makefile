@@ -29,7 +29,8 @@ test: .venv/.ready lint  ## run the quick tests: every package, with real parts;
 	$(TIERS) quick
 
 test-deep: .venv/.ready  ## run the slower tests: containers, S3 clients, long simulations; MINUTES=40: what fits
-	$(TIERS) $(if $(MINUTES),--minutes $(MINUTES)) containers clients deep simulations
+	$(TIERS) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(STOP_AFTER),--stop-after $(STOP_AFTER)) \
+	  containers clients deep simulations
 
 lint: .venv/.ready
 	$(BIN)/ruff check .

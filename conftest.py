@@ -8,12 +8,14 @@ import gc
 import os
 import signal
 import sys
+import time
 from typing import Final
 
 import pytest
 from hypothesis import HealthCheck, settings
 
 IS_SMALL: Final = os.environ.get("TEST_SIZE") == "small"
+DEADLINE_S: Final = float(os.environ.get("TEST_DEADLINE_S", "inf"))
 EXAMPLES_DIVISOR: Final = 5
 EXAMPLES_MIN: Final = 5
 SLOW_TIERS: Final = ("containers", "clients", "deep", "simulations")
@@ -56,6 +58,12 @@ def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
         full = test._hypothesis_internal_use_settings
         examples = max(full.max_examples // EXAMPLES_DIVISOR, min(full.max_examples, EXAMPLES_MIN))
         test._hypothesis_internal_use_settings = settings(full, max_examples=examples)
+
+
+@pytest.hookimpl(tryfirst=True)  # before any fixture
+def pytest_runtest_setup() -> None:
+    if time.time() > DEADLINE_S:
+        pytest.skip("not begun, as the time given by --stop-after was up")
 
 
 def pytest_collection_finish() -> None:

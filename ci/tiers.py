@@ -5,8 +5,12 @@ small or large (`sized`, see conftest.py) are small there, and run again at thei
 
 Failed tests are run once more, alone, as an overloaded machine is not the server's fault. A test that passes then is
 reported as unstable, to be fixed; one that fails again fails the suite.
+
+The minutes of a tier are those of an ordinary machine. On a slower one, --stop-after ends the run before a CI system
+does: tests that have not begun by then are skipped, and their tier is reported as cut short, not as passed.
 """
 
+import math
 import os
 import subprocess
 import sys
@@ -39,7 +43,7 @@ TIERS: Final = (
     Tier("simulations", 20, 64, "hundreds of simulated clusters, honest and broken"),
 )
 
-Result = Literal["passed", "unstable", "FAILED"]
+Result = Literal["passed", "cut short", "unstable", "FAILED"]
 
 
 def marks(tier: Tier) -> str:
@@ -59,15 +63,18 @@ def fitting(tiers: Sequence[Tier], minutes: float) -> tuple[list[Tier], list[Tie
     return taken, left
 
 
-def run(tier: Tier, jobs: int, reports: Path | None) -> Result:
-    """Run the tests of a tier, and run failed ones once more."""
+def run(tier: Tier, jobs: int, reports: Path | None, deadline_s: float = math.inf) -> Result:
+    """Run the tests of a tier that can begin before `deadline_s` (Unix time), and run failed ones once more."""
     command = [sys.executable, "-m", "pytest", "-m", marks(tier), "--durations=10", "--durations-min=1"]
     at_a_time = min(jobs, tier.jobs_max)
     spread = ["-n", str(at_a_time), "--dist", "loadfile", "--no-loadscope-reorder"] if at_a_time > 1 else []
-    environment = {**os.environ, "TEST_SIZE": "small" if tier == QUICK else "full"}
-    code = subprocess.run([*command, *spread, *_junit(reports, tier.name)], env=environment, check=False).returncode
+    environment = {**os.environ, "TEST_SIZE": "small" if tier == QUICK else "full", "TEST_DEADLINE_S": "inf"}
+    first = [*command, *spread, *_junit(reports, tier.name)]
+    code = subprocess.run(first, env=environment | {"TEST_DEADLINE_S": str(deadline_s)}, check=False).returncode
+    if code == 0:
+        return "cut short" if time.time() > deadline_s else "passed"
     if code != FAILED:
-        return "FAILED" if code else "passed"
+        return "FAILED"
     print(f"\n{tier.name}: once more what failed, alone", flush=True)
     again = [*command, "--last-failed", "-rA", "--show-capture=no", *_junit(reports, f"{tier.name}-again")]
     return "FAILED" if subprocess.run(again, env=environment, check=False).returncode else "unstable"
@@ -81,6 +88,7 @@ def main(
     names: Annotated[list[str] | None, typer.Argument(metavar="[TIER...]", help="Which tiers; all by default.")] = None,
     jobs: Annotated[int, typer.Option(min=1, help="Test processes at a time.")] = os.cpu_count() or 1,
     minutes: Annotated[float | None, typer.Option(help="Leave out what takes longer than this together.")] = None,
+    stop_after: Annotated[float, typer.Option(help="Begin no test after this many minutes.")] = math.inf,
     reports: Annotated[Path | None, typer.Option(help="A directory for JUnit files, one for each tier.")] = None,
 ) -> None:
     """Run the test suite tier by tier. Ends with 1 if a test failed."""
@@ -91,12 +99,13 @@ def main(
         raise typer.Exit(2)
     asked = [of_name[name] for name in names or of_name]
     taken, left = fitting(asked, minutes) if minutes is not None else (asked, [])
+    deadline_s = time.time() + 60 * stop_after
     lines: list[str] = []
     results: set[Result] = set()
     for tier in taken:
         print(f"\n{tier.name}: {tier.covers}; about {tier.minutes} minutes", flush=True)
         start_s = time.monotonic()
-        result = run(tier, jobs, reports)
+        result = run(tier, jobs, reports, deadline_s)
         results.add(result)
         lines.append(f"{tier.name}: {result} in {(time.monotonic() - start_s) / 60:.1f} minutes")
     lines += [f"{tier.name}: left out, as its {tier.minutes} minutes did not fit" for tier in left]

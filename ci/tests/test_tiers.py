@@ -63,6 +63,16 @@ def test_what_fails_is_tried_once_more(test: str, result: str, tmp_path: Path, m
     assert run(QUICK, 1, None) == result
 
 
+def test_no_test_begins_after_the_deadline_and_the_tier_does_not_count_as_passed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shutil.copy(ROOT / "conftest.py", tmp_path)
+    (tmp_path / "test_it.py").write_text(SIZED)
+    monkeypatch.chdir(tmp_path)
+    assert run(QUICK, 1, None, deadline_s=0) == "cut short"
+    assert not (tmp_path / "ran").exists()
+
+
 @pytest.mark.parametrize(
     ("name", "ran"), [("quick", {"example": 10, "small": 1, "plain": 1}), ("deep", {"example": 50, "full": 1})]
 )
