@@ -29,6 +29,7 @@ from tracegen.exit_codes import EXIT_CODES
 from tracegen.guide.command import coverage_command
 from tracegen.mutants import catalogue, trials
 from tracegen.mutants.auto.command import try_all
+from tracegen.mutants.auto.everywhere import try_everywhere
 from tracegen.mutants.matrix_command import matrix_command
 from tracegen.mutants.option import Broken
 from tracegen.mutants.trials import Trial
@@ -153,10 +154,13 @@ def mutants(
     only: Annotated[list[str] | None, typer.Option("--only", help="Only this mutant (repeatable).")] = None,
     patch: Annotated[
         list[Path] | None,
-        typer.Option("--patch", help="Only the mutant in this file: TOML as in tracegen/mutants/patches, or a diff."),
+        typer.Option("--patch", help="Only the mutant in this file (TOML or a diff), or those in this directory."),
     ] = None,
     together: Annotated[
         bool, typer.Option("--together", help="With sim: mutants share runs; faster for many, but may miss some.")
+    ] = False,
+    everywhere: Annotated[
+        bool, typer.Option("--everywhere", help="With sim: together, and also in every scenario and crash test.")
     ] = False,
     ranked: Annotated[
         Path | None, typer.Option(help="With sim: also count the runs needed with the seeds of `tracegen sim --rank`.")
@@ -199,12 +203,14 @@ def mutants(
         if auto:
             raise typer.Exit(try_all(module or (), sample, seed, jobs, runs / "auto", as_json))
         check_backend(backend)
-        chosen = [*(only or ()), *map(str, patch or ())]
+        chosen = [*(only or ()), *(str(file) for each in patch or () for file in catalogue.files_at(each))]
         if backend == "sim":
             drawn, best = parse_seeds(seeds or "1..200"), read_seeds(ranked) if ranked else ()
+            if everywhere:
+                raise typer.Exit(try_everywhere(chosen or catalogue.names(), drawn, jobs, as_json))
             raise typer.Exit(hunt_mutants(chosen, drawn, jobs, runs, as_json, together=together, ranked=best))
-        if ranked:
-            raise HarnessError("--ranked is for the simulator; add --backend sim")
+        if ranked or everywhere:
+            raise HarnessError(f"{'--ranked' if ranked else '--everywhere'} is for the simulator; add --backend sim")
         for name in chosen:
             catalogue.changes_of([name])
         honest = parse_seeds(seeds or ("" if chosen else "1..8"))

@@ -88,6 +88,15 @@ def find(name: str) -> Mutant:
         raise HarnessError(f"{file} is no mutant that can be used: {error}") from error
 
 
+def files_at(place: Path) -> list[Path]:
+    """This file, or the mutants in this directory. Raises HarnessError if a directory has none."""
+    if not place.is_dir():
+        return [place]
+    if files := sorted(file for file in place.iterdir() if file.suffix in (".toml", *DIFFS)):
+        return files
+    raise HarnessError(f"{place} holds no mutant; name files that end in .toml, {' or '.join(DIFFS)}")
+
+
 def changes_of(mutants: Sequence[str]) -> tuple[Change, ...]:
     """All changes of these mutants. Raises HarnessError unless each text occurs exactly once in its file."""
     changes = tuple(change for name in mutants for change in find(name).change)

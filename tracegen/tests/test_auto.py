@@ -8,13 +8,15 @@ from typing import Any
 import msgspec
 import pytest
 
+from tracegen.errors import HarnessError
 from tracegen.mutants import catalogue
 from tracegen.mutants.auto import command, probes
 from tracegen.mutants.auto.attempts import HUNG, Attempt, Run, run
 from tracegen.mutants.auto.command import made_in, sample_of
+from tracegen.mutants.auto.everywhere import Search
 from tracegen.mutants.auto.operators import mutants_of
 from tracegen.mutants.auto.trying import Trials, argued
-from tracegen.mutants.catalogue import SOURCES, Change
+from tracegen.mutants.catalogue import SOURCES, Change, Mutant
 from tracegen.mutants.start import changed
 
 SOURCE = """
@@ -122,6 +124,22 @@ def test_a_mutant_is_caught_only_alone_and_by_a_run_that_the_honest_server_passe
     assert catalogue.changes_of([str(tmp_path / f"{SURVIVORS[0].name}.toml")]) == (SURVIVORS[0].change,)
     monkeypatch.setattr(command, "run", lambda *_: pytest.fail("nothing is tried twice"))
     assert command.try_all((), None, 1, 1, tmp_path, as_json=True) == 1
+
+
+def test_given_mutants_are_caught_only_alone_and_not_by_a_run_that_the_honest_server_fails() -> None:
+    search = Search({one.name: Mutant((one.change,)) for one in MADE}, scripted)
+    for attempt in ATTEMPTS:
+        search.make(attempt)
+    assert {name: run.attempt for name, run in search.caught.items()} == {EASY.name: CHEAP, HARD.name: COSTLY}
+    assert [run.attempt for run in search.accusing] == [FAILING]
+
+
+def test_a_directory_stands_for_its_mutants_and_must_have_some(tmp_path: Path) -> None:
+    (tmp_path / "why.md").touch()
+    with pytest.raises(HarnessError, match="holds no mutant"):
+        catalogue.files_at(tmp_path)
+    (diff := tmp_path / "one.diff").touch()
+    assert catalogue.files_at(tmp_path) == catalogue.files_at(diff) == [diff]
 
 
 def test_a_sample_does_not_depend_on_the_mutants_that_it_leaves_out() -> None:

@@ -53,10 +53,10 @@ def try_all(modules: Sequence[str], sample: int | None, seed: int, jobs: int, ru
     trials = Trials([*made_in(()), *made], runs, run)
     attempts = all_attempts()
     with Progress("auto") as progress:
-        _each("attempts of the honest server", trials.measure, attempts, jobs, progress)
-        _each("mutants alone", trials.try_alone, chosen, jobs, progress)
+        each_of("attempts of the honest server", trials.measure, attempts, jobs, progress)
+        each_of("mutants alone", trials.try_alone, chosen, jobs, progress)
         attempts.sort(key=lambda attempt: trials.honest[attempt].cpu_s)
-        _each("attempts with the survivors", partial(trials.try_together, chosen), attempts, jobs, progress)
+        each_of("attempts with the survivors", partial(trials.try_together, chosen), attempts, jobs, progress)
     for failed in (each for each in trials.honest.values() if each.finding):
         console.print(f"{failed.attempt} is left out, as the honest server fails it: {failed.finding}")
     tried = [trials.result(one) for one in sorted(chosen, key=lambda one: (one.file, one.line))]
@@ -69,7 +69,8 @@ def try_all(modules: Sequence[str], sample: int | None, seed: int, jobs: int, ru
     return REFUSED if survivors else ACCEPTED
 
 
-def _each(what: str, work: Callable[[Item], None], items: Sequence[Item], jobs: int, progress: Progress) -> None:
+def each_of(what: str, work: Callable[[Item], None], items: Sequence[Item], jobs: int, progress: Progress) -> None:
+    """Do the work for each item on `jobs` threads, and report how many are done."""
     with ThreadPoolExecutor(jobs) as pool:
         for done, _ in enumerate(pool.map(work, items), start=1):
             progress.notify(f"{done} of {len(items)} {what}")
