@@ -12,6 +12,7 @@ from tracegen.progress import Progress
 from tracegen.seeds import parse_seeds
 
 if TYPE_CHECKING:
+    from tracegen.crash.rot.run import Outcome as RotOutcome
     from tracegen.crash.run import Outcome
 
 SHOWN_MAX: Final = 5
@@ -26,8 +27,11 @@ def crash_command(
         typer.Option(help="Break the server with this mutant first; then something must be found."),
     ] = None,
     engine: Annotated[
-        str | None, typer.Option(help="Only this storage engine.", show_default="each that is durable")
+        str | None, typer.Option(help="Only this storage engine, or log-tier.", show_default="each that is durable")
     ] = None,
+    rot: Annotated[
+        bool, typer.Option("--rot", help="Damage pages of a large database instead; needs no FUSE.")
+    ] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object and nothing else.")] = False,
 ) -> None:
     """Record what the storage code does to its disk, and start it on what a crash may leave of that.
@@ -39,11 +43,13 @@ def crash_command(
     \b
     Example: tracegen crash --seeds 1..20
              tracegen crash --mutant rename-before-fsync
+             tracegen crash --rot
     """
     try:
         if mutant is not None:
             catalogue.changes_of([mutant])
-        outcome = asyncio.run(_test(parse_seeds(seeds or ("1..20" if mutant else "1..3")), mutant, engine))
+        chosen = parse_seeds(seeds or ("1..20" if mutant else "1..3"))
+        outcome = _test_rot(chosen, mutant, engine) if rot else asyncio.run(_test(chosen, mutant, engine))
     except HarnessError as error:
         echo(f"tracegen: {error}", err=True)
         raise typer.Exit(2) from None
@@ -55,12 +61,27 @@ def crash_command(
     raise typer.Exit(0 if is_found == (mutant is not None) else 1)
 
 
+def _test_rot(seeds: tuple[int, ...], mutant: str | None, engine: str | None) -> "list[RotOutcome]":
+    from tracegen.crash.rot.run import try_seed
+
+    if engine not in (None, "sqlite"):
+        raise HarnessError(f"--engine is {engine!r}, but --rot damages the pages of sqlite; leave --engine out")
+    outcome = []
+    with Progress("rot") as progress:
+        for seed in seeds:
+            progress.notify(f"seed {seed}")
+            outcome.append(try_seed(seed, mutant, is_first_enough=mutant is not None))
+            if mutant is not None and outcome[-1].faults:
+                break
+    return outcome
+
+
 async def _test(seeds: tuple[int, ...], mutant: str | None, only: str | None) -> "list[Outcome]":
     from impl.storage.engines import ENGINES
     from tracegen.backend.sim.logs import quiet_logs
-    from tracegen.crash.run import try_seed
+    from tracegen.crash.run import LOG_TIER, kind_of, try_seed
 
-    durable = [name for name, kind in ENGINES.items() if kind.is_durable]
+    durable = [*(name for name, kind in ENGINES.items() if kind.is_durable), LOG_TIER]
     if only is not None and only not in durable:
         raise HarnessError(f"--engine is {only!r}; use one that is durable: {', '.join(durable)}")
     workloads = [(engine, False) for engine in durable] + [("sqlite", True)]
@@ -69,25 +90,16 @@ async def _test(seeds: tuple[int, ...], mutant: str | None, only: str | None) ->
     with Progress("crash") as progress:
         for seed in seeds:
             for engine, is_migration in (each for each in workloads if only in (None, each[0])):
-                progress.notify(f"seed {seed}, {_kind(engine, is_migration)}")
+                progress.notify(f"seed {seed}, {kind_of(engine, is_migration)}")
                 outcome.append(await try_seed(seed, is_migration, mutant, mutant is not None, engine))
                 if mutant is not None and outcome[-1].faults:
                     return outcome
     return outcome
 
 
-def _kind(engine: str, is_migration: bool) -> str:
-    return "a migration" if is_migration else f"a new disk of {engine}"
-
-
-def _lines(tested: "Outcome") -> list[str]:
-    verdict = f"{len(tested.faults)} FAULTS" if tested.faults else "all is there"
-    lines = [
-        f"seed {tested.seed}, {_kind(tested.engine, tested.is_migration)}: {tested.calls} calls, "
-        f"{tested.crashes:,} crashes, {tested.states:,} different states tried: {verdict}"
-    ]
-    for fault in tested.faults[:SHOWN_MAX]:
-        lines += [f"  {fault.says}", f"    after a crash before {fault.before}, which left {fault.left}"]
+def _lines(tested: "Outcome | RotOutcome") -> list[str]:
+    verdict = f"{len(tested.faults)} FAULTS" if tested.faults else "as promised"
+    lines = [f"{tested}: {verdict}", *(f"  {fault}" for fault in tested.faults[:SHOWN_MAX])]
     if len(tested.faults) > SHOWN_MAX:
         lines.append(f"  and {len(tested.faults) - SHOWN_MAX} more: --json has them all")
     return lines

@@ -6,12 +6,12 @@ one than was promised. Workloads are also killed and go on, and some recoveries 
 
 import random
 from collections.abc import Callable, Iterator
-from typing import Final
+from typing import Final, NamedTuple, Protocol
 
 from impl.logtier.log.face import BLIND, Proposal
 from impl.logtier.log.file import Contents
 from impl.storage.log.engine import Engine, Row
-from impl.storage.log.files import Corrupt
+from impl.storage.log.files import Corrupt, Files
 from impl.storage.log.pager import Layout, Pager
 from tracegen.crash.memory_files import MemoryFiles
 from tracegen.crash.states import crashes
@@ -22,20 +22,33 @@ RECOVERIES_CRASHED: Final = 0.01
 PAGES: Final = 5
 KEYS: Final = "abc"
 _LAYOUT: Final = Layout(page_bytes=1024, file_pages=2, pool_bytes=3072, segment_bytes=3000)
+FAILURES: Final = (Corrupt, AssertionError, OSError, ValueError)
 
-Workload = Callable[[MemoryFiles, random.Random], list[object]]
-"""Returns what a recovery may find after each step, and tells the files which step is durable."""
-Recover = Callable[[MemoryFiles], object]
+Recover = Callable[[Files], object]
+
+
+class Witnessed(Files, Protocol):
+    """Files that a workload tells which of its steps is durable."""
+
+    def answer(self, count: int) -> None: ...
+
+
+class Subject(NamedTuple):
+    """What is crashed. `work` returns what `recover` may find after each of its steps."""
+
+    name: str
+    work: Callable[[Witnessed, random.Random], list[object]]
+    recover: Recover
 
 
 def try_crashes(seed: int) -> tuple[int, list[str]]:
     """How many distinct states were recovered, and what was wrong with the first that failed."""
     chance, count = random.Random(f"{seed}/crashes"), 0
-    for name, workload, recover in _SUBJECTS:
+    for name, workload, recover in SUBJECTS:
         files = MemoryFiles()
         try:
             expected = workload(files, chance)
-        except (Corrupt, AssertionError) as error:
+        except FAILURES as error:
             return count, [f"the {name} fails without a power cut: {error!r}"]
         for fault in _faults(files, recover, expected, chance):
             count += 1
@@ -56,7 +69,7 @@ def _faults(
         left, where = MemoryFiles.of(crash.image), f"after operation {crash.after}, with {crash.left}"
         try:
             found = recover(left)
-        except (Corrupt, AssertionError, OSError, ValueError) as error:
+        except FAILURES as error:
             yield f"does not recover {where}: {error!r}"
             continue
         yield "" if found in expected[crash.answers :] else f"has lost or mixed up commits {where}"
@@ -65,7 +78,7 @@ def _faults(
                 yield fault and f"{fault}, in the recovery {where}"
 
 
-def _pager_works(files: MemoryFiles, chance: random.Random) -> list[object]:
+def _pager_works(files: Witnessed, chance: random.Random) -> list[object]:
     """Two transactions at a time overwrite their halves of the pages, across checkpoints, evictions and kills."""
     pager = Pager(files, _LAYOUT)
     for page in range(PAGES):
@@ -96,7 +109,7 @@ def _pager_works(files: MemoryFiles, chance: random.Random) -> list[object]:
     return expected
 
 
-def _pager_holds(files: MemoryFiles) -> object:
+def _pager_holds(files: Files) -> object:
     pager = Pager(files, _LAYOUT)
     half = pager.pool.content_bytes // 2
     try:
@@ -105,7 +118,7 @@ def _pager_holds(files: MemoryFiles) -> object:
         return None  # right only until all pages are allocated
 
 
-def _engine_works(files: MemoryFiles, chance: random.Random) -> list[object]:
+def _engine_works(files: Witnessed, chance: random.Random) -> list[object]:
     """Applies and purges entries that span pages; in some runs each commit is synced."""
     layout = Layout(1024, 2, 3072, 3000, syncs_commits=chance.random() < 0.5)
     engine, rows, purged = Engine(files, layout), list[Row](), 0
@@ -129,12 +142,12 @@ def _engine_works(files: MemoryFiles, chance: random.Random) -> list[object]:
     return expected
 
 
-def _engine_holds(files: MemoryFiles) -> object:
+def _engine_holds(files: Files) -> object:
     engine = Engine(files, _LAYOUT)
     return engine.state.purged, list(engine.entries(engine.state.purged, engine.state.applied))
 
 
-def _log_works(files: MemoryFiles, chance: random.Random) -> list[object]:
+def _log_works(files: Witnessed, chance: random.Random) -> list[object]:
     """Every call is durable when it returns."""
     log, entries, lwm, trimmed, term = Contents(files, 2000), list[tuple[int, bytes]](), 0, 0, 0
     expected: list[object] = [(0, 0, 0, [])]
@@ -156,13 +169,13 @@ def _log_works(files: MemoryFiles, chance: random.Random) -> list[object]:
     return expected
 
 
-def _log_holds(files: MemoryFiles) -> object:
+def _log_holds(files: Files) -> object:
     log = Contents(files, 2000)
     return log.marks.lwm, log.marks.trimmed, log.marks.term, log.fetch(log.marks.trimmed, 10**9).entries
 
 
-_SUBJECTS: Final[tuple[tuple[str, Workload, Recover], ...]] = (
-    ("pager", _pager_works, _pager_holds),
-    ("engine", _engine_works, _engine_holds),
-    ("file log", _log_works, _log_holds),
+SUBJECTS: Final = (
+    Subject("pager", _pager_works, _pager_holds),
+    Subject("engine", _engine_works, _engine_holds),
+    Subject("file log", _log_works, _log_holds),
 )

@@ -1,9 +1,9 @@
 """Runs a workload on a recording disk, and starts the store on each state that a crash may have left."""
 
 import asyncio
-import shutil
 import tempfile
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
 from random import Random
@@ -12,7 +12,9 @@ from typing import Final
 import msgspec
 
 from tracegen.backend.sim.logs import quiet_logs
+from tracegen.crash import log_files
 from tracegen.crash.check import faults
+from tracegen.crash.log_engine import SUBJECTS, Subject
 from tracegen.crash.recorder import Operation
 from tracegen.crash.states import Crash, crashes, describe
 from tracegen.crash.witness import Witness
@@ -20,12 +22,17 @@ from tracegen.crash.workload import Workload, make_old
 from tracegen.disk.power import MountedDisk
 from tracegen.mutants.process import call_with, mutants_here
 
-MEMORY: Final = Path("/dev/shm")
+MEMORY: Final = "/dev/shm" if Path("/dev/shm").is_dir() else None
 """Where the states are written: in memory, so that syncs take no time."""
 NODE: Final = "n1"
 """The name of the data directory, which the server creates itself."""
 STEPS: Final = 12
 STEPS_AFTER_MIGRATION: Final = 2
+LOG_TIER: Final = "log-tier"
+"""Stands in the place of an engine's name for the files of the log tier."""
+
+Check = Callable[[Path, int], Awaitable[list[str]]]
+"""What is wrong with the disk in this directory, after a workload got this many answers."""
 
 
 class Fault(msgspec.Struct, frozen=True):
@@ -34,6 +41,9 @@ class Fault(msgspec.Struct, frozen=True):
     before: str
     left: str
     says: str
+
+    def __str__(self) -> str:
+        return f"{self.says}\n    after a crash before {self.before}, which left {self.left}"
 
 
 class Outcome(msgspec.Struct):
@@ -50,6 +60,17 @@ class Outcome(msgspec.Struct):
     faults: list[Fault]
     engine: str
 
+    def __str__(self) -> str:
+        return (
+            f"seed {self.seed}, {kind_of(self.engine, self.is_migration)}: {self.calls} calls, "
+            f"{self.crashes:,} crashes, {self.states:,} different states tried"
+        )
+
+
+def kind_of(engine: str, is_migration: bool) -> str:
+    """A workload in words."""
+    return "a migration" if is_migration else f"a new disk of {engine}"
+
 
 async def try_seed(
     seed: int, is_migration: bool, mutant: str | None = None, is_first_enough: bool = False, engine: str = "sqlite"
@@ -63,20 +84,11 @@ async def try_seed(
         there = partial(call_with, mutants, _try_there, seed, is_migration, mutant, is_first_enough, engine)
         found: Outcome = await asyncio.to_thread(there)
         return found
-    with tempfile.TemporaryDirectory(prefix="amberio-crash-") as directory:
-        operations, witness = await record(Path(directory), seed, is_migration, engine)
-    tested = Outcome(seed, is_migration, len(operations), 0, 0, [], engine)
-    states: dict[object, Crash] = {}
-    for crash in crashes(operations):
-        tested.crashes += 1
-        states[crash.image.contents()] = crash  # the last such crash, as most must be durable by then
-    for crash in states.values():
-        tested.states += 1
-        for text in await _faults(crash, engine, witness):
-            before = describe(operations[crash.after]) if crash.after < len(operations) else "the end"
-            tested.faults.append(Fault(f"call {crash.after}, {before}", crash.left, text))
-        if is_first_enough and tested.faults:
-            break
+    tested = Outcome(seed, is_migration, 0, 0, 0, [], engine)
+    if engine != LOG_TIER:
+        await _try_store(tested, is_first_enough)
+    for subject in SUBJECTS if engine == LOG_TIER else ():
+        await _try_log_tier(tested, subject, is_first_enough)
     return tested
 
 
@@ -85,27 +97,62 @@ def _try_there(seed: int, is_migration: bool, mutant: str | None, is_first_enoug
     return asyncio.run(try_seed(seed, is_migration, mutant, is_first_enough, engine))
 
 
-async def record(directory: Path, seed: int, is_migration: bool, engine: str) -> tuple[Sequence[Operation], Witness]:
-    """Run the workload, on a new disk or one in an old format. Returns its disk operations and its witness."""
-    mountpoint, file = directory / "mount", directory / "operations"
-    disk = MountedDisk("tracegen.crash.recording", directory / "platter", mountpoint, directory / "log", (str(file),))
-    await disk.mount()
-    try:
+async def _try_store(tested: Outcome, is_first_enough: bool) -> None:
+    """Run the workload of a store, on a new disk or one in an old format, and try its crashes."""
+    async with _recording() as (mountpoint, operations):
         witness = Witness(mountpoint)
-        if is_migration:
+        if tested.is_migration:
             make_old(mountpoint / NODE, witness)
         witness.begin()
-        workload = Workload(mountpoint / NODE, witness, Random(seed), engine)
-        await workload.run(STEPS_AFTER_MIGRATION if is_migration else STEPS)
-    finally:
-        await disk.unmount()
-    return msgspec.msgpack.decode(file.read_bytes(), type=list[Operation]), witness
+        workload = Workload(mountpoint / NODE, witness, Random(tested.seed), tested.engine)
+        await workload.run(STEPS_AFTER_MIGRATION if tested.is_migration else STEPS)
+
+    async def check(directory: Path, answers: int) -> list[str]:
+        return await faults(directory / NODE, tested.engine, witness, witness.owed(answers))
+
+    await _try_crashes(tested, operations, check, is_first_enough)
 
 
-async def _faults(crash: Crash, engine: str, witness: Witness) -> list[str]:
-    directory = Path(tempfile.mkdtemp(prefix="amberio-crash-", dir=MEMORY if MEMORY.is_dir() else None))
-    try:
-        crash.image.write_to(directory)
-        return await faults(directory / NODE, engine, witness, witness.owed(crash.answers))
-    finally:
-        shutil.rmtree(directory)
+async def _try_log_tier(tested: Outcome, subject: Subject, is_first_enough: bool) -> None:
+    async with _recording() as (mountpoint, operations):
+        expected, wrong = log_files.work(subject, mountpoint, tested.seed)
+    tested.faults += [Fault("the end", "everything", text) for text in wrong]
+
+    async def check(directory: Path, answers: int) -> list[str]:
+        return log_files.faults(subject, directory, expected[answers:])
+
+    if not wrong:
+        await _try_crashes(tested, operations, check, is_first_enough)
+
+
+@asynccontextmanager
+async def _recording() -> AsyncIterator[tuple[Path, list[Operation]]]:
+    """The mount point of a new disk, and a list that has the disk's operations once the context is left."""
+    operations: list[Operation] = []
+    with tempfile.TemporaryDirectory(prefix="amberio-crash-") as name:
+        platter, mountpoint, log, file = (Path(name, each) for each in ("platter", "mount", "log", "operations"))
+        disk = MountedDisk("tracegen.crash.recording", platter, mountpoint, log, (str(file),))
+        await disk.mount()
+        try:
+            yield mountpoint, operations
+        finally:
+            await disk.unmount()
+        operations += msgspec.msgpack.decode(file.read_bytes(), type=list[Operation])
+
+
+async def _try_crashes(tested: Outcome, operations: Sequence[Operation], check: Check, is_first_enough: bool) -> None:
+    """Check each distinct state that a crash may leave of these operations, and add the results to `tested`."""
+    tested.calls += len(operations)
+    states: dict[object, Crash] = {}
+    for crash in crashes(operations):
+        tested.crashes += 1
+        states[crash.image.contents()] = crash  # the last such crash, as most must be durable by then
+    for crash in states.values():
+        if is_first_enough and tested.faults:
+            return
+        tested.states += 1
+        with tempfile.TemporaryDirectory(prefix="amberio-crash-", dir=MEMORY) as directory:
+            crash.image.write_to(Path(directory))
+            found = await check(Path(directory), crash.answers)
+        before = describe(operations[crash.after]) if crash.after < len(operations) else "the end"
+        tested.faults += [Fault(f"call {crash.after}, {before}", crash.left, text) for text in found]

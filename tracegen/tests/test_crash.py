@@ -12,7 +12,8 @@ from impl.storage.engines import ENGINES
 from tracegen.backend.sim.logs import quiet_logs
 from tracegen.cli import app
 from tracegen.crash.recorder import ROOT, Create, Mark, Operation, Rename, Sync, Write
-from tracegen.crash.run import Outcome, try_seed
+from tracegen.crash.rot import run as rot
+from tracegen.crash.run import LOG_TIER, Outcome, try_seed
 from tracegen.crash.states import crashes
 from tracegen.errors import HarnessError
 from tracegen.mutants import catalogue
@@ -91,6 +92,20 @@ def test_each_other_durable_engine_does_so_too(engine: str) -> None:
     assert tested.states > 100
 
 
+@pytest.mark.deep
+def test_the_real_files_of_the_log_tier_keep_what_was_committed() -> None:
+    tested = tried(1, False, engine=LOG_TIER)
+    assert tested.faults == []
+    assert tested.states > 100
+
+
+@pytest.mark.deep
+def test_a_rotten_page_of_any_kind_costs_no_more_than_the_manual_says() -> None:
+    tested = rot.try_seed(1)
+    assert tested.faults == []
+    assert tested.damages > 20 and tested.size_bytes > 2 << 20
+
+
 QUICK = ("skip-fsync", "rename-before-fsync", "directory-not-synced", "backup-not-synced")
 ONLY_HERE = [name for name in catalogue.names() if catalogue.find(name).caught_by == ("crash",)]
 
@@ -98,9 +113,12 @@ ONLY_HERE = [name for name in catalogue.names() if catalogue.find(name).caught_b
 @pytest.mark.parametrize(
     "mutant", [*QUICK, *(pytest.param(name, marks=pytest.mark.simulations) for name in ONLY_HERE if name not in QUICK)]
 )
-def test_a_storage_that_does_not_sync_in_order_is_found_out(mutant: str) -> None:
+def test_a_storage_that_syncs_or_mends_wrongly_is_found_out(mutant: str) -> None:
+    if mutant.startswith("mend-"):
+        assert rot.try_seed(1, mutant, is_first_enough=True).faults
+        return
     is_migration = mutant == "backup-not-synced"
-    engine = next((name for name in ENGINES if mutant.startswith(f"{name}-")), "sqlite")
+    engine = next((name for name in (*ENGINES, LOG_TIER) if mutant.startswith(f"{name}-")), "sqlite")
     assert any(tried(seed, is_migration, mutant, engine).faults for seed in range(1, 21))
 
 

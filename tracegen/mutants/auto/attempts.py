@@ -35,7 +35,11 @@ from tracegen.swarm.child import Child
 SEEDS: Final = (*range(1, 49), *draw_changes.BRIEF_SEEDS[:12], *draw_codes.SEEDS[:4])
 CRASH: Final = "crash"
 FILES_CRASH: Final = "crash of the engine files"
+LOG_CRASH: Final = "crash of the log tier"
 MIGRATION: Final = "crash in a migration"
+ROT: Final = "rotten pages"
+_CRASHED: Final = {CRASH: "sqlite", FILES_CRASH: "files", LOG_CRASH: "log-tier", MIGRATION: "sqlite"}
+"""The engine of each crash test."""
 LOG_TIER: Final = "the log tier"
 LOG_TIER_SEEDS: Final = range(1, 7)
 HUNG: Final = "the run does not end"
@@ -74,7 +78,7 @@ def all_attempts() -> list[Attempt]:
         *(Attempt(seed) for seed in SEEDS),
         *(Attempt(each.seed, each.name) for each in shipped if each.group != "mutants"),
         *(Attempt(seed, LOG_TIER) for seed in LOG_TIER_SEEDS),
-        *(Attempt(1, name) for name in (CRASH, FILES_CRASH, MIGRATION)),
+        *(Attempt(1, name) for name in (*_CRASHED, ROT)),
     ]
 
 
@@ -140,8 +144,10 @@ def _run_here(attempt: Attempt, changes: Sequence[Change], cpu_s_max: float, kee
 
 
 def _findings(attempt: Attempt, keep: Path) -> Sequence[str]:
-    if attempt.scenario in (CRASH, FILES_CRASH, MIGRATION):
+    if attempt.scenario in _CRASHED:
         return _crash(attempt)
+    if attempt.scenario == ROT:
+        return _rot(attempt)
     if attempt.scenario == LOG_TIER:
         return log_tier_command.try_seed(attempt.seed, RunPlaces(keep / "run")).found
     return _simulate(attempt, keep)
@@ -160,6 +166,13 @@ def _crash(attempt: Attempt) -> Sequence[str]:
 
     quiet_logs()
     gc.enable()
-    engine = "files" if attempt.scenario == FILES_CRASH else "sqlite"
+    engine = _CRASHED[attempt.scenario]
     outcome = asyncio.run(try_seed(attempt.seed, attempt.scenario == MIGRATION, is_first_enough=True, engine=engine))
     return [f"crash: {fault.says}" for fault in outcome.faults]
+
+
+def _rot(attempt: Attempt) -> Sequence[str]:
+    from tracegen.crash.rot.run import try_seed  # imports the server
+
+    gc.enable()
+    return [f"rot: {fault}" for fault in try_seed(attempt.seed, is_first_enough=True).faults]
