@@ -43,4 +43,5 @@ class Schedule:
             self._wait_s, self._ended_s = min(again_s, self._every_s), self._clock.monotonic_s()
 
     def _now(self) -> object:
-        return self._topology.epoch, [self._liveness.status(node) for node in self._topology.others]
+        others = [self._liveness.status(node) for node in self._topology.others]
+        return self._topology.epoch, self._liveness.draining, others  # the slots of a node that drains fall to others

@@ -11,6 +11,8 @@ from impl.bodies import shard
 from impl.bodies.settings import BodySettings
 from impl.bodies.shard import Shard
 from impl.cluster.epochs import Epochs
+from impl.cluster.liveness import Liveness
+from impl.cluster.wire import Hello
 from impl.doors import RealClock
 from impl.errors import DiskFull, NeverWritten, NoQuorum, PeerError
 from impl.model import Code, PartRef, ReplicaSet
@@ -19,6 +21,7 @@ from impl.node.striping.calls import Ask, Call, FindShards, Found, Listed
 from impl.node.striping.holders import Holders
 from impl.node.striping.homes import Homes
 from impl.node.striping.repairer import Pace, Repairer
+from impl.node.striping.schedule import Schedule
 from impl.node.striping.stripes import Stripes
 from impl.node.striping.totals import Totals
 from impl.node.tests.rig import seen_by
@@ -149,3 +152,17 @@ def test_a_pass_reports_a_stripe_that_it_could_not_make_whole(trouble: str) -> N
     cluster.holding(b"body", without=[5])
     setattr(cluster, trouble, set(cluster.at[5:] if trouble == "failing" else cluster.at[:2]))
     assert cluster.left_after_a_pass() == 1
+
+
+def test_a_node_that_is_undrained_goes_through_the_slots_that_the_others_leave_to_it_again() -> None:
+    async def one_pass() -> bool:
+        passes.append(liveness.draining)
+        return True
+
+    liveness, passes = Liveness(Hello("n0", 1), ["n1"], RealClock()), list[bool]()
+    topology = seen_by("n0", ReplicaSet(("n0", "n1"), 2))
+    schedule = Schedule(topology, liveness, RealClock(), every_s=3600, again_s=1)
+    for is_draining in (True, True, False, False):
+        liveness.draining = is_draining
+        asyncio.run(schedule.run_if_due(one_pass))
+    assert passes == [True, False]
