@@ -104,6 +104,7 @@ class Repairer:
             if self._liveness.first_live(topology.groups[slot].nodes) == topology.node_id
         ]
         damaged: list[tuple[int, Named]] = []
+        unreadable: list[Named] = []
         silent: dict[str, None] = {}
         found = waiting = 0
         for first in range(0, len(slots), SLOTS_AT_ONCE):
@@ -119,16 +120,29 @@ class Repairer:
                     found += 1
                 elif todo.missing:
                     waiting += 1
+                elif len(unreadable) < ASKS_MAX and not is_decodable(code, (index for _, index in copies)):
+                    unreadable.append((slot, stripe))
             if len(damaged) > 2 * ASKS_MAX:
                 damaged = heapq.nsmallest(ASKS_MAX, damaged, key=lambda each: each[0])
         worst_first = [named for _, named in heapq.nsmallest(ASKS_MAX, damaged, key=lambda each: each[0])]
         denials, _ = await self._garbage.among([Ask(*named) for named in worst_first])
         needed = [named for named, denied in zip(worst_first, denials, strict=True) if denied is None]
-        self._totals.damaged = waiting + found - len(worst_first) + len(needed)
+        lost = await self._count_lost(unreadable)
+        self._totals.damaged = lost + waiting + found - len(worst_first) + len(needed)
         failed = await self._repair_all(needed) + found - len(worst_first)
-        self._totals.damaged = waiting + failed
+        self._totals.damaged = lost + waiting + failed
         self.report = Report(epoch, tuple(slots), waiting + failed, tuple(silent))
-        return not failed and not any(map(self._holders.is_up, silent))
+        return not failed and not lost and not any(map(self._holders.is_up, silent))
+
+    async def _count_lost(self, unreadable: Sequence[Named]) -> int:
+        """How many of these stripes may be needed, and were not just being written when their shards were listed."""
+        denials, _ = await self._garbage.among([Ask(*named) for named in unreadable])
+        lost = 0
+        for (slot, stripe), denied in zip(unreadable, denials, strict=True):
+            if denied is None:
+                copies = copies_in(await self._holders.survey(slot, stripe))
+                lost += not is_decodable(shard.code_of(stripe), (index for _, index in copies))
+        return lost
 
     async def _repair_all(self, stripes: Iterable[Named]) -> int:
         """Repair stripes in this order, a few at a time; returns how many of them are still not whole."""

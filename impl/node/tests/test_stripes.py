@@ -47,6 +47,8 @@ class Cluster(Holders):
         self.hanging: set[str] = set()
         self.lists_only: set[str] = set()
         self.fetched: list[Shard] = []
+        self.garbage: set[PartRef] = set()
+        self.totals = Totals()
         self.own = cast(Any, SimpleNamespace(new_task=lambda: ("n0", 1, 1), on_damage=lambda *_: None))
         self.stripes = Stripes(self, self.homes, epochs, Totals(), tracer=NoTrace(), wait_s=60)
 
@@ -87,13 +89,13 @@ class Cluster(Holders):
         return stripe
 
     def left_after_a_pass(self) -> int:
-        async def all_named(asks: Sequence[Ask]) -> tuple[list[None], float]:
-            return [None] * len(asks), 0.0
+        async def denials(asks: Sequence[Ask]) -> tuple[list[object], float]:
+            return [{} if ask.stripe in self.garbage else None for ask in asks], 0.0
 
-        due: Any = SimpleNamespace(among=all_named, run_if_due=lambda one_pass: one_pass(), first_live=min)
+        due: Any = SimpleNamespace(among=denials, run_if_due=lambda one_pass: one_pass(), first_live=min)
         topology, pace = seen_by("n0", ReplicaSet(("n0",), 1)), Pace(RealClock(), 2**40)
         one = Repairer(
-            topology, self, self.homes, due, Totals(), schedule=due, pace=pace, liveness=due, tracer=NoTrace()
+            topology, self, self.homes, due, self.totals, schedule=due, pace=pace, liveness=due, tracer=NoTrace()
         )
         asyncio.run(one.look())
         return one.report.left
@@ -152,6 +154,13 @@ def test_a_pass_reports_a_stripe_that_it_could_not_make_whole(trouble: str) -> N
     cluster.holding(b"body", without=[5])
     setattr(cluster, trouble, set(cluster.at[5:] if trouble == "failing" else cluster.at[:2]))
     assert cluster.left_after_a_pass() == 1
+
+
+def test_a_stripe_with_too_few_shards_to_read_is_damaged_unless_it_is_garbage_and_holds_up_no_move() -> None:
+    cluster = Cluster(RS)
+    cluster.holding(b"lost", without=(0, 1, 2))
+    cluster.garbage = {cluster.holding(b"half collected", without=(0, 1, 2))}
+    assert (cluster.left_after_a_pass(), cluster.totals.damaged) == (0, 1)
 
 
 def test_a_node_that_is_undrained_goes_through_the_slots_that_the_others_leave_to_it_again() -> None:
