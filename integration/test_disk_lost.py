@@ -3,6 +3,7 @@
 A node begins no life before enough others have reported which one it is, and does not vote before it has their state.
 """
 
+import re
 import shutil
 import subprocess
 import time
@@ -12,6 +13,7 @@ from pathlib import Path
 import apsw
 import pytest
 
+from integration.administered import Administered
 from integration.cluster import Nodes, running
 from integration.test_disks import TwoDisks
 
@@ -259,3 +261,21 @@ def test_of_several_disks_one_that_came_back_empty_is_caught_up(tmp_path: Path) 
         nodes.kill("n1")
         for path in paths:
             assert nodes.get("n2", path).body == path.encode()
+
+
+@pytest.mark.parametrize("count", [2, 3])
+def test_the_parts_of_an_unfinished_upload_outlive_the_replacement_of_every_disk(tmp_path: Path, count: int) -> None:
+    with running(Administered(tmp_path, count, replication={"total_slots": 4}, limits={"request_s": 2})) as nodes:
+        nodes.wait_for("healthy")
+        assert nodes.request("PUT /photos").status == 200
+        (upload_id,) = re.findall("<UploadId>(.*?)<", nodes.request("POST /photos/one?uploads", b"").body.decode())
+        target, body = f"/photos/one?uploadId={upload_id}", bytes(100_000)
+        etag = nodes.request(f"PUT {target}&partNumber=1", body).headers["etag"]
+        for node in nodes.names:
+            nodes.stop(node)
+            shutil.rmtree(nodes.disk(node))
+            nodes.start(node)
+            nodes.wait_for("healthy")
+        part = f"<Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>"
+        nodes.request(f"POST {target}", f"<CompleteMultipartUpload>{part}</CompleteMultipartUpload>".encode())
+        assert nodes.request("GET /photos/one").body == body

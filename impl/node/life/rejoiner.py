@@ -73,6 +73,7 @@ class Rejoiner(Collector):
         self._limit = asyncio.Semaphore(REJOINS_AT_ONCE_MAX)
         self.rejoined = 0
         self.keep_epoch: Callable[[], Awaitable[None]]
+        self.fetch_uploaded: Callable[[], Awaitable[None]]
 
     def not_ready(self) -> str | None:
         """Why this node must not coordinate yet; None if it may."""
@@ -111,6 +112,7 @@ class Rejoiner(Collector):
         if any(is_sole_receiver(self._groups[slot], self._node_id) for slot in self._store.behind):
             await self._coordinator.check_unfinished()
         pages = await self._gather(read, gather)
+        await self.fetch_uploaded()
         await self.keep_epoch()
         if epoch != self._topology.epoch:
             raise NotReady("the membership has changed meanwhile")

@@ -34,6 +34,7 @@ from impl.node.life.opening import Doors, open_node
 from impl.node.life.rejoiner import EVERY_S as REJOIN_EVERY_S
 from impl.node.life.rejoiner import Rejoiner
 from impl.node.life.running import Running
+from impl.node.life.uploaded_parts import fetch_uploaded
 from impl.node.life.wiring import Common, Serving, build, gather
 from impl.node.logged import LoggedNode
 from impl.node.moving.moves import Moves
@@ -108,6 +109,7 @@ async def start_node(
         logged.append(node.log)
     moves = _moves(common, serving, upkeep, striping, node)
     server.on_call = moves.calls.serve
+    rejoiner.fetch_uploaded = partial(fetch_uploaded, common, serving, moves.calls)
     common.peers.open()
     marking.start()
     seeing_room.start()
