@@ -13,6 +13,7 @@ from email.errors import HeaderParseError
 from email.header import decode_header
 from typing import Final
 from urllib.parse import quote, unquote
+from zlib import crc32
 
 from impl.archive import encrypted
 from impl.archive.bucket import Label
@@ -25,6 +26,7 @@ CLUSTER: Final = "amberio-cluster"
 GENERATION: Final = "amberio-generation"
 SHIP: Final = "amberio-ship"
 ETAG: Final = "amberio-etag"
+WRITE: Final = "amberio-write"
 KEPT: Final = {f"amberio-{name}": name for name in (*HEADERS, "x-amz-website-redirect-location")}
 """Metadata names for headers that S3's own fields do not take as they are, such as `Expires: 0`; percent-encoded."""
 _TAG: Final = "(?:[A-Za-z0-9_.~-]|%[0-9A-F]{2})+=(?:[A-Za-z0-9_.~-]|%[0-9A-F]{2})*"
@@ -33,7 +35,7 @@ RIGHTS: Final = {
     "amberio-tags": ("x-amz-tagging", re.compile(f"{_TAG}(?:&{_TAG}){{0,9}}")),
 }
 """Metadata names for the ACL and the tags, the attributes that hold them, and what these look like."""
-OURS: Final = frozenset((CLUSTER, GENERATION, SHIP, ETAG, encrypted.LABEL, *KEPT, *RIGHTS))
+OURS: Final = frozenset((CLUSTER, GENERATION, SHIP, ETAG, WRITE, encrypted.LABEL, *KEPT, *RIGHTS))
 USER: Final = "x-amz-meta-"
 """The prefix of attributes that are user metadata, as in S3's headers."""
 _ENCODED_WORDS: Final = re.compile(r"=\?[!-~]+\?=(?: +=\?[!-~]+\?=)*")
@@ -47,7 +49,7 @@ def label(head: Head, cluster_id: str, ship: str) -> Label:
     metadata first, starting with the last names.
     """
     metadata = {CLUSTER: cluster_id, GENERATION: str(head.generation), SHIP: ship, ETAG: quote(head.etag or "")}
-    metadata |= encrypted.metadata(head)
+    metadata |= {WRITE: _write(head), **encrypted.metadata(head)}
     headers: dict[str, str] = {}
     attributes = dict(head.attributes)
     for kept_as, name in KEPT.items():
@@ -75,6 +77,15 @@ def seen(about: Archived, cluster_id: str) -> Seen:
     return Seen(True, int(generation), about.etag, metadata.get(SHIP, ""), unquote(metadata.get(ETAG, "")))
 
 
+def is_of_another_write(about: Archived, head: Head) -> bool:
+    """Does the object state this head's generation, though another write made it, in a lost cluster of the same name?
+
+    The etags may be equal: encrypting the same bytes again gives the same etag, and another ciphertext.
+    """
+    ours = _write(head)
+    return about.metadata.get(GENERATION) == str(head.generation) and about.metadata.get(WRITE, ours) != ours
+
+
 def attributes(about: Archived) -> Attributes:
     """The attributes of an object that is imported from the archive."""
     headers = dict(about.headers)
@@ -85,6 +96,11 @@ def attributes(about: Archived) -> Attributes:
     user = ((USER + name, _decoded(value)) for name, value in sorted(about.metadata.items()) if name not in OURS)
     rights = ((name, form, about.metadata.get(kept_as, "")) for kept_as, (name, form) in RIGHTS.items())
     return (*sorted(headers.items()), *user, *((name, value) for name, form, value in rights if form.fullmatch(value)))
+
+
+def _write(head: Head) -> str:
+    write_id = head.recent[-1].write_id if head.recent else ""
+    return f"{crc32(f'{write_id} {head.updated_at_ms}'.encode(errors='replace')):08x}"
 
 
 def _add(metadata: dict[str, str], name: str, value: str) -> None:

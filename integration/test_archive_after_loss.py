@@ -1,0 +1,42 @@
+"""A new cluster on the archive of one that was lost: it has the same name, and its bodies are only in the archive."""
+
+import random
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from integration.cluster import Nodes, running, wait_until
+
+BODY = random.Random(0).randbytes(100_000)
+ENCRYPTED = {"x-amz-server-side-encryption": "AES256"}
+
+
+@dataclass
+class Importing(Nodes):
+    """A cluster whose archive is a directory beside it."""
+
+    archive: dict[str, object] = field(default_factory=dict)
+
+    def sections(self) -> dict[str, object]:
+        directory = self.root.parent / "archive"
+        directory.mkdir(exist_ok=True)
+        archive = {"archive_type": "directory", "directory": {"path": str(directory)}, **self.archive}
+        return {"archive": archive, "init_scan": {"enabled": True}, "s3": {"anonymous": True}}
+
+    def until_imported(self) -> None:
+        wait_until(lambda: self.ask("n1", "GET", "/_/api/v1/archive").json["is_import_done"])
+
+    def has_parts(self) -> bool:
+        return any(len(file.name) == 64 for node in self.names for file in (self.disk(node) / "slots").rglob("*"))
+
+
+def test_the_same_bytes_in_the_same_generation_are_shipped_as_their_ciphertext_is_another(tmp_path: Path) -> None:
+    with running(first := Importing(tmp_path / "first", 1)):
+        assert first.ask("n1", "PUT", "/bucket").status == 200
+        for _ in range(2):
+            assert first.ask("n1", "PUT", "/bucket/key", BODY, ENCRYPTED).status == 200
+    with running(second := Importing(tmp_path / "second", 1, archive={"evict_above_bytes": 1, "request_life_s": 4})):
+        second.until_imported()
+        assert second.ask("n1", "PUT", "/bucket/key", BODY, ENCRYPTED).status == 200
+        wait_until(lambda: not second.has_parts())
+        reply = second.ask("n1", "GET", "/bucket/key")
+        assert (reply.status, reply.body) == (200, BODY)
