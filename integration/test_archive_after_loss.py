@@ -40,3 +40,13 @@ def test_the_same_bytes_in_the_same_generation_are_shipped_as_their_ciphertext_i
         wait_until(lambda: not second.has_parts())
         reply = second.ask("n1", "GET", "/bucket/key")
         assert (reply.status, reply.body) == (200, BODY)
+
+
+def test_what_was_read_of_imported_objects_is_collected_also_where_their_slots_are_not(tmp_path: Path) -> None:
+    with running(first := Importing(tmp_path / "first", 1)):
+        assert first.put("n1", "bucket/key", BODY).status == 201
+    healing = {"parts_every_s": 0.2, "parts_grace_s": 1}
+    with running(second := Importing(tmp_path / "second", 2, healing=healing, replication={"factor": 1})):
+        second.until_imported()
+        assert [second.get(node, "bucket/key").body for node in second.names] == [BODY, BODY]
+        wait_until(lambda: not second.has_parts(), 30)

@@ -28,7 +28,7 @@ class Topology:
         self.others = [node for node in nodes if node != self.node_id]
         self.groups = list(groups)
         self.slots = self._held()
-        self.stored_slots = self._held()
+        self.stored_slots = list(range(len(groups) if self.is_serving else 0))  # any node caches what is imported
 
     def follow(self, membership: Membership) -> None:
         """Enter a later epoch."""
