@@ -50,3 +50,16 @@ def test_what_was_read_of_imported_objects_is_collected_also_where_their_slots_a
         second.until_imported()
         assert [second.get(node, "bucket/key").body for node in second.names] == [BODY, BODY]
         wait_until(lambda: not second.has_parts(), 30)
+
+
+def test_a_node_that_only_reads_reports_that_the_archive_is_away(tmp_path: Path) -> None:
+    with running(first := Importing(tmp_path / "first", 1)):
+        assert first.put("n1", "bucket/key", BODY).status == 201
+    with running(second := Importing(tmp_path / "second", 1)):
+        second.until_imported()
+        (tmp_path / "archive").rename(tmp_path / "unmounted")
+        assert second.get("n1", "bucket/key").status == 503
+        assert second.ask("n1", "GET", "/_/api/v1/healthz").json["status"] == "degraded"
+        (tmp_path / "unmounted").rename(tmp_path / "archive")
+        wait_until(lambda: second.ask("n1", "GET", "/_/api/v1/archive").json["trouble"] is None)
+        assert second.get("n1", "bucket/key").body == BODY

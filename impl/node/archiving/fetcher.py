@@ -15,8 +15,18 @@ from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
 from impl import metrics
-from impl.errors import AmberioError, ArchiveCorrupted, BadBytes, NeverWritten, NotInArchive, RangeNotSatisfiable
+from impl.errors import (
+    AmberioError,
+    ArchiveCorrupted,
+    ArchiveRefused,
+    ArchiveUnavailable,
+    BadBytes,
+    NeverWritten,
+    NotInArchive,
+    RangeNotSatisfiable,
+)
 from impl.model import ARCHIVED_ETAG, PART_BYTES, SYSTEM_START, Head, PartRef
+from impl.node.archiving.reach import Reach
 from impl.node.archiving.tier import Tier
 from impl.node.request.uploads import Source
 from impl.storage.face import ImportedParts
@@ -30,11 +40,12 @@ log = structlog.get_logger(__name__)
 class Fetcher(Collector):
     """Fetches from the archive for one node."""
 
-    def __init__(self, tier: Tier, store: ImportedParts, parts: PartStore) -> None:
+    def __init__(self, tier: Tier, store: ImportedParts, parts: PartStore, reach: Reach) -> None:
         self._settings = tier.settings
         self._archive = tier.archive
         self._store = store
         self._kept = parts
+        self._reach = reach
         self._fetching: dict[tuple[str, str], asyncio.Task[bytes]] = {}
         self._parts = 0
         self._size_bytes = 0
@@ -113,8 +124,9 @@ class Fetcher(Collector):
 
     def _fetched(self, key: tuple[str, str], task: asyncio.Task[bytes]) -> None:
         del self._fetching[key]
-        if not task.cancelled():
-            task.exception()  # mark it as retrieved: the readers got it, if any were left
+        error = None if task.cancelled() else task.exception()  # the readers got it, if any were left
+        if isinstance(error, ArchiveUnavailable | ArchiveRefused):
+            self._reach.failed(error)
 
     async def _fetch(self, path: str, ref: PartRef, offset: int) -> bytes:
         """The bytes of one part. The archive may hold a newer object by now, so the digest is checked."""

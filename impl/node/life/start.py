@@ -200,7 +200,7 @@ async def _tiering(common: Common, serving: Serving) -> Tiering:
     was_there = bool(await store.recall(key_of(wanted)))
     tier = Tier(await common.doors.archive(wanted, was_there), wanted)
     reach = Reach(tier, store, was_there)
-    fetcher = Fetcher(tier, store, parts)
+    fetcher = Fetcher(tier, store, parts, reach)
     shipper = Shipper(
         topology,
         tier,
