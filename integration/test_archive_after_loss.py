@@ -1,6 +1,7 @@
-"""A new cluster on the archive of one that was lost: it has the same name, and its bodies are only in the archive."""
+"""A directory as the archive after a loss: of a disk, of its mount, or of the whole cluster, whose name stays."""
 
 import random
+import shutil
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -63,3 +64,14 @@ def test_a_node_that_only_reads_reports_that_the_archive_is_away(tmp_path: Path)
         (tmp_path / "unmounted").rename(tmp_path / "archive")
         wait_until(lambda: second.ask("n1", "GET", "/_/api/v1/archive").json["trouble"] is None)
         assert second.get("n1", "bucket/key").body == BODY
+
+
+def test_a_node_that_lost_its_disk_makes_no_new_archive_where_the_old_one_is_not_mounted(tmp_path: Path) -> None:
+    with running(nodes := Importing(tmp_path / "nodes", 3)):
+        assert nodes.put("n1", "bucket/key", BODY).status == 201
+        nodes.kill("n3")
+        shutil.rmtree(nodes.disk("n3"))
+        (tmp_path / "archive").rename(tmp_path / "unmounted")
+        (tmp_path / "archive").mkdir()
+        nodes.start("n3")
+        assert list((tmp_path / "archive").iterdir()) == []
