@@ -13,14 +13,13 @@ from email.errors import HeaderParseError
 from email.header import decode_header
 from typing import Final
 from urllib.parse import quote, unquote
-from zlib import crc32
 
 from impl.archive import encrypted
 from impl.archive.bucket import Label
 from impl.archive.face import CONTENT_TYPE, HEADERS, Archived, check_headers, check_metadata
 from impl.errors import InvalidArgument
 from impl.model import Attributes, Head
-from impl.protocol.tiering import Seen
+from impl.protocol.tiering import Seen, write_of
 
 CLUSTER: Final = "amberio-cluster"
 GENERATION: Final = "amberio-generation"
@@ -49,7 +48,7 @@ def label(head: Head, cluster_id: str, ship: str) -> Label:
     metadata first, starting with the last names.
     """
     metadata = {CLUSTER: cluster_id, GENERATION: str(head.generation), SHIP: ship, ETAG: quote(head.etag or "")}
-    metadata |= {WRITE: _write(head), **encrypted.metadata(head)}
+    metadata |= {WRITE: write_of(head), **encrypted.metadata(head)}
     headers: dict[str, str] = {}
     attributes = dict(head.attributes)
     for kept_as, name in KEPT.items():
@@ -74,16 +73,8 @@ def seen(about: Archived, cluster_id: str) -> Seen:
     generation = metadata.get(GENERATION, "")
     if metadata.get(CLUSTER) != cluster_id or not (generation.isascii() and generation.isdigit()):
         return Seen(True, 0, about.etag)
-    return Seen(True, int(generation), about.etag, metadata.get(SHIP, ""), unquote(metadata.get(ETAG, "")))
-
-
-def is_of_another_write(about: Archived, head: Head) -> bool:
-    """Does the object state this head's generation, though another write made it, in a lost cluster of the same name?
-
-    The etags may be equal: encrypting the same bytes again gives the same etag, and another ciphertext.
-    """
-    ours = _write(head)
-    return about.metadata.get(GENERATION) == str(head.generation) and about.metadata.get(WRITE, ours) != ours
+    ship, head_etag, write = (metadata.get(name, "") for name in (SHIP, ETAG, WRITE))
+    return Seen(True, int(generation), about.etag, ship, unquote(head_etag), write)
 
 
 def attributes(about: Archived) -> Attributes:
@@ -96,11 +87,6 @@ def attributes(about: Archived) -> Attributes:
     user = ((USER + name, _decoded(value)) for name, value in sorted(about.metadata.items()) if name not in OURS)
     rights = ((name, form, about.metadata.get(kept_as, "")) for kept_as, (name, form) in RIGHTS.items())
     return (*sorted(headers.items()), *user, *((name, value) for name, form, value in rights if form.fullmatch(value)))
-
-
-def _write(head: Head) -> str:
-    write_id = head.recent[-1].write_id if head.recent else ""
-    return f"{crc32(f'{write_id} {head.updated_at_ms}'.encode(errors='replace')):08x}"
 
 
 def _add(metadata: dict[str, str], name: str, value: str) -> None:

@@ -9,6 +9,7 @@ the head that it ships is read.
 """
 
 from typing import Final, Literal
+from zlib import crc32
 
 import msgspec
 
@@ -21,7 +22,7 @@ class Seen(msgspec.Struct, frozen=True):
     """What the archive holds under a key; `etag` is the archive's own.
 
     `generation` is 0 for an object that this cluster did not write. For one that it did, `ship` is the id of the event
-    (Ship) that wrote it, "" if unknown, and `head_etag` is the ETag of its head.
+    (Ship) that wrote it, `head_etag` is the ETag of its head, and `write` is `write_of` that head; each "" if unknown.
     """
 
     is_present: bool
@@ -29,6 +30,7 @@ class Seen(msgspec.Struct, frozen=True):
     etag: str | None = None
     ship: str = ""
     head_etag: str = ""
+    write: str = ""
 
 
 NOTHING: Final = Seen(False)
@@ -42,14 +44,20 @@ EVICT_AFTER: Final = STATE_START + "evict-after-ms"
 Way = Literal["put", "delete", "nothing"]
 
 
+def write_of(head: Head) -> str:
+    """Tells apart two writes of the same bytes, which have the same ETag but, if encrypted, different ciphertexts."""
+    write_id = head.recent[-1].write_id if head.recent else ""
+    return f"{crc32(f'{write_id} {head.updated_at_ms}'.encode(errors='replace')):08x}"
+
+
 def as_ours(head: Head, seen: Seen) -> Seen:
     """`seen`, or the same object as a foreign one if it cannot come from this register; `head` was read after the look.
 
     Only chosen heads are shipped, and a read is not older than what was chosen before it. So a generation above the
     head's, or another head of the same generation, comes from an earlier cluster of the same name that lost its data.
     """
-    is_other = seen.generation == head.generation and seen.head_etag != (head.etag or "")
-    if seen.generation > head.generation or is_other:
+    is_other = seen.head_etag != (head.etag or "") or seen.write not in ("", write_of(head))
+    if seen.generation > head.generation or (seen.generation == head.generation and is_other):
         return Seen(True, 0, seen.etag)
     return seen
 

@@ -190,7 +190,7 @@ class Shipper:
     async def _look(self, path: str, known: Known, head: Head) -> Looked | None:
         """What the archive holds for this head; None if there is a newer head, which must be read first."""
         await self._store.read(path)  # traces the register as this incarnation found it
-        seen = await self._seen(path, head)
+        seen = await self._seen(path)
         if seen.generation > head.generation:
             # read after the look: whatever the archive holds was chosen before
             newest = await self._reader.known(path)
@@ -211,16 +211,13 @@ class Shipper:
         )
         return Looked(head, seen, event, known.began_s)
 
-    async def _seen(self, path: str, head: Head) -> Seen:
+    async def _seen(self, path: str) -> Seen:
         if self._settings.excess_bytes(path) > 0:
             return NOTHING  # and it never will hold anything, so a deletion needs no request
         try:
-            about = await self._archive.head(self._settings.key_of(path))
+            return labels.seen(await self._archive.head(self._settings.key_of(path)), self._cluster_id)
         except NotInArchive:
             return NOTHING
-        if labels.is_of_another_write(about, head):
-            return Seen(True, 0, about.etag)
-        return labels.seen(about, self._cluster_id)
 
     async def _send(self, path: str, looked: Looked) -> Shipped:
         head, seen = looked.head, looked.seen

@@ -15,6 +15,7 @@ from impl.protocol.tiering import (
     on_doubt,
     on_settle,
     way_of,
+    write_of,
 )
 
 generations = st.integers(1, 5)
@@ -55,6 +56,15 @@ def test_an_object_of_an_earlier_cluster_counts_as_foreign(head: Head, seen: See
         assert judged.head_etag == (head.etag or "")
     if judged != seen:
         assert judged.generation == 0, "and it is replaced"
+
+
+@given(heads)
+def test_the_same_bytes_in_the_same_generation_are_ours_only_if_the_same_write_made_them(head: Head) -> None:
+    def judged(write: str) -> int:
+        return as_ours(head, Seen(True, head.generation, "etag", "", head.etag or "", write)).generation
+
+    earlier = msgspec.structs.replace(head, updated_at_ms=head.updated_at_ms - 1)
+    assert [judged(write) for write in (write_of(head), "", write_of(earlier))] == [head.generation, head.generation, 0]
 
 
 @given(registers, generations, st.booleans())
