@@ -198,7 +198,7 @@ async def _tiering(common: Common, serving: Serving) -> Tiering:
     topology, wanted, store, parts = common.topology, common.settings.archive, common.store, common.parts
     reader, liveness, clock = serving.reader, common.liveness, common.clock
     was_there = bool(await store.recall(key_of(wanted)))
-    if store.behind and not was_there:  # the lost disk may have known it, so an empty directory is no new archive
+    if not was_there and (store.behind or not topology.is_serving):  # only a founding node begins an archive
         await store.remember(key_of(wanted), 1)
         was_there = True
     tier = Tier(await common.doors.archive(wanted, was_there), wanted)
