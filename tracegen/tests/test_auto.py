@@ -127,7 +127,7 @@ def test_a_mutant_is_caught_only_alone_and_by_a_run_that_the_honest_server_passe
 
 
 def test_given_mutants_are_caught_only_alone_and_not_by_a_run_that_the_honest_server_fails() -> None:
-    search = Search({one.name: Mutant((one.change,)) for one in MADE}, scripted)
+    search = Search({one.name: Mutant((one.change,)) for one in MADE}, scripted, print)
     for attempt in ATTEMPTS:
         search.make(attempt)
     assert {name: run.attempt for name, run in search.caught.items()} == {EASY.name: CHEAP, HARD.name: COSTLY}

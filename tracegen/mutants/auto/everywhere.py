@@ -3,24 +3,29 @@
 This measures the harness against bugs that others have planted. The mutants share each run (`mutants/groups.py`).
 """
 
-from collections.abc import Mapping, Sequence
-from functools import partial
+from collections.abc import Callable, Mapping, Sequence
+from functools import cache, partial
+from typing import Final
 
 from checker.terminal import Terminal, echo_json
 from tracegen.checking import ACCEPTED, REFUSED
 from tracegen.mutants import catalogue
-from tracegen.mutants.auto.attempts import Attempt, Run, all_attempts, run
+from tracegen.mutants.auto.attempts import HUNG, Attempt, Run, all_attempts, run
 from tracegen.mutants.auto.command import each_of
-from tracegen.mutants.auto.trying import GROUP_MAX, HONEST_S_MAX, Runner
+from tracegen.mutants.auto.trying import GROUP_MAX, HONEST_S_MAX, Runner, hangs_after_s
 from tracegen.mutants.catalogue import Mutant
 from tracegen.mutants.groups import Group, culprits, grouped
 from tracegen.progress import Progress
+
+USUAL_S_MAX: Final = 20.0
+"""Processor time that is enough for most attempts. A mutant that hangs costs this much in each group that has it."""
 
 
 class Search:
     """`caught` has the first run that failed with a mutant alone, and passes without it. Threads may share it."""
 
-    def __init__(self, mutants: Mapping[str, Mutant], run: Runner) -> None:
+    def __init__(self, mutants: Mapping[str, Mutant], run: Runner, report: Callable[[str], object]) -> None:
+        self._report = report
         self._mutants = mutants
         self._run = run
         self.caught: dict[str, Run] = {}
@@ -30,17 +35,22 @@ class Search:
     def make(self, attempt: Attempt) -> None:
         """Try all mutants that are not caught yet."""
         left = {name: mutant.places() for name, mutant in self._mutants.items() if name not in self.caught}
-        is_honest_tried = False
+        honest = cache(partial(self._run, attempt, (), HONEST_S_MAX))  # needed only if something fails
         for group in grouped(left, GROUP_MAX):
-            for name, failed in culprits(group, partial(self._fails, attempt)):
-                if not is_honest_tried and (accusing := self._fails(attempt, ())):
-                    self.accusing.append(accusing)
+            for name, failed in culprits(group, partial(self._fails, attempt, honest)):
+                if honest().finding:
+                    self.accusing.append(honest())
                     return
-                is_honest_tried = True
-                self.caught.setdefault(name, failed)
+                if self.caught.setdefault(name, failed) is failed:
+                    self._report(f"{name}: {attempt}: {failed.finding}")
 
-    def _fails(self, attempt: Attempt, group: Group) -> Run | None:
-        done = self._run(attempt, [change for name in group for change in self._mutants[name].change], HONEST_S_MAX)
+    def _fails(self, attempt: Attempt, honest: Callable[[], Run], group: Group) -> Run | None:
+        changes = [change for name in group if name not in self.caught for change in self._mutants[name].change]
+        if not changes:
+            return None  # another thread has caught them meanwhile
+        done = self._run(attempt, changes, USUAL_S_MAX)
+        if done.finding == HUNG and (cpu_s_max := hangs_after_s(honest())) > USUAL_S_MAX:
+            done = self._run(attempt, changes, cpu_s_max)
         return done if done.finding else None
 
 
@@ -51,16 +61,15 @@ def try_everywhere(names: Sequence[str], seeds: Sequence[int], jobs: int, as_jso
     """
     for name in names:
         catalogue.changes_of([name])
-    search = Search({name: catalogue.find(name) for name in names}, run)
+    console = Terminal(stderr=as_json, markup=False)
+    search = Search({name: catalogue.find(name) for name in names}, run, console.print)
     attempts = list(dict.fromkeys([*map(Attempt, seeds), *all_attempts()]))
     with Progress("mutants") as progress:
         each_of("runs", search.make, attempts, jobs, progress)
-    console = Terminal(stderr=as_json, markup=False)
     for accusing in search.accusing:
         console.print(f"the honest server fails {accusing.attempt}: {accusing.finding}")
-    for name in names:
-        found = search.caught.get(name)
-        console.print(f"{name}: {f'{found.attempt}: {found.finding}' if found else 'NOT CAUGHT'}")
+    for name in (name for name in names if name not in search.caught):
+        console.print(f"{name}: NOT CAUGHT")
     console.print(f"{len(search.caught)} of {len(names)} caught, in {len(attempts)} runs")
     if as_json:
         echo_json({name: search.caught.get(name) for name in names})

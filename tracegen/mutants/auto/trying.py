@@ -65,6 +65,11 @@ def argued() -> dict[tuple[str, str, str], str]:
     return {(file, one.code, what): one.why for file, own in files for one in own for what in one.changes}
 
 
+def hangs_after_s(honest: Run) -> float:
+    """The processor time after which a mutant counts as hung in the attempt of this honest run."""
+    return HANGS_AFTER_S + SLOWER_MAX * honest.cpu_s
+
+
 class Trials:
     """All mutants and their results so far. Threads may call one method at a time with different arguments."""
 
@@ -133,8 +138,7 @@ class Trials:
         return attempt not in self._runs[made.name] and self.result(made).result == "survived"
 
     def _fails(self, attempt: Attempt, group: Group) -> Run | None:
-        cpu_s_max = HANGS_AFTER_S + SLOWER_MAX * self.honest[attempt].cpu_s
-        run = self._run(attempt, [self._made[name].change for name in group], cpu_s_max)
+        run = self._run(attempt, [self._made[name].change for name in group], hangs_after_s(self.honest[attempt]))
         if not run.finding or len(group) == 1:
             self._note(_Entry(group, run))
             _append(self._file, _Entry(group, run))
