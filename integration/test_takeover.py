@@ -22,6 +22,7 @@ from impl.node.archiving.tier import Tier
 from impl.node.tests.test_importer import Cluster, importer_of
 from integration.archives import PART_BYTES, Opened, bucket_of, in_own_server, opened
 from integration.cluster import running as running_nodes
+from integration.cluster import wait_until
 from integration.moto_server import Moto, running
 from integration.s3_cluster import S3Nodes, cluster
 from integration.test_archive import in_xml
@@ -154,3 +155,22 @@ def test_what_no_client_could_ask_for_is_counted_and_named(moto: Moto) -> None:
     assert cluster.heads.keys() - {PROGRESS_PATH} == {"photos/cat.jpg", "native path"}
     assert importer.progress.left_out == len(strange)
     assert {left.key: bool(left.reason) for left in importer.progress.named} == {PREFIX + key: True for key in strange}
+
+
+def test_the_import_waits_at_a_key_that_it_may_not_read_and_says_so(moto: Moto) -> None:
+    async def story(of: Opened) -> None:
+        cluster, settings = Cluster(), ArchiveSettings(kind="s3", mode="write_back", key_prefix=PREFIX)
+        await of.archive.put(settings.key_of("photos/private"), b"body")
+        moto.trouble = lambda environ: "refuse" if environ["REQUEST_METHOD"] == "HEAD" else None
+        importer = importer_of(cluster, Tier(of.archive, settings), 7)
+        importer.start(is_bucket)
+        await asyncio.to_thread(wait_until, lambda: importer.trouble is not None)
+        assert "photos/private" in str(importer.trouble) and not importer.progress.is_done
+        moto.trouble = before
+        await asyncio.to_thread(wait_until, lambda: importer.progress.is_done and importer.trouble is None)
+        await importer.close()
+        assert "photos/private" in cluster.heads
+
+    before = moto.trouble
+    with opened("s3", moto) as archive:
+        archive.run(story(archive))

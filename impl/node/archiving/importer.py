@@ -17,7 +17,7 @@ from impl.archive.face import Archived, Listed
 from impl.archive.settings import ScanSettings
 from impl.background import BackgroundTask
 from impl.doors import Clock
-from impl.errors import NotInArchive
+from impl.errors import AmberioError, NotInArchive
 from impl.model import SYSTEM_START, Head, PathError, normalise_path
 from impl.node.archiving.tier import Tier
 from impl.node.request.coordinator import Coordinator
@@ -95,6 +95,8 @@ class Importer:
         self.task = BackgroundTask("import", self._look, self._rest, rests_first=False)
         self._buckets: dict[str, bool] = {}
         self.progress = Progress(is_done=not scan.enabled)
+        self.trouble: str | None = None
+        """Why the last attempt of this node to import a page failed."""
         self._on_bucket: OnBucket = no_bucket
 
     def start(self, on_bucket: OnBucket) -> None:
@@ -137,8 +139,14 @@ class Importer:
             if self.progress.is_done:
                 break
             if self._liveness.first_live(group.nodes) != self._node_id:
+                self.trouble = None
                 return
-            await self._import_page(0 if head is None else head.generation)
+            try:
+                await self._import_page(0 if head is None else head.generation)
+            except AmberioError as error:
+                self.trouble = str(error)
+                raise
+            self.trouble = None
         log.info("imported", objects=self.progress.imported, left_out=self.progress.left_out)
 
     async def _rest(self) -> None:

@@ -58,8 +58,8 @@ class Lag(msgspec.Struct, frozen=True):
     """The backlog of one node: registers that are not shipped yet, their bytes, and the age of the oldest.
 
     `set_aside` counts those that the archive refuses; they are not part of the lag. `trouble` is why the archive does
-    not answer. The last four fields are the progress of the import, as far as this node knows: `not_imported` lists the
-    first of the objects that were `left_out`.
+    not answer. The last five fields are the progress of the import, as far as this node knows: `not_imported` lists the
+    first of the objects that were `left_out`, and `import_trouble` is why this node's import of a page has failed.
     """
 
     pending: int
@@ -74,6 +74,7 @@ class Lag(msgspec.Struct, frozen=True):
     imported: int
     left_out: int
     not_imported: tuple[LeftOut, ...]
+    import_trouble: str | None
 
 
 class Indexed(msgspec.Struct, frozen=True):
@@ -289,6 +290,7 @@ class Tiering(Collector):
             imported=progress.imported,
             left_out=progress.left_out,
             not_imported=progress.named,
+            import_trouble=None if progress.is_done else self.importer.trouble,
         )
 
     def _circuit(self) -> str:
