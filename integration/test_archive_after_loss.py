@@ -53,6 +53,16 @@ def test_what_was_read_of_imported_objects_is_collected_also_where_their_slots_a
         wait_until(lambda: not second.has_parts(), 30)
 
 
+def test_what_was_read_of_imported_objects_is_evicted_and_read_again(tmp_path: Path) -> None:
+    with running(first := Importing(tmp_path / "first", 1)):
+        assert first.put("n1", "bucket/key", BODY).status == 201
+    with running(second := Importing(tmp_path / "second", 1, archive={"evict_above_bytes": 1})):
+        second.until_imported()
+        for _ in range(2):
+            assert second.get("n1", "bucket/key").body == BODY
+            wait_until(lambda: not second.has_parts(), 30)
+
+
 def test_a_node_that_only_reads_reports_that_the_archive_is_away(tmp_path: Path) -> None:
     with running(first := Importing(tmp_path / "first", 1)):
         assert first.put("n1", "bucket/key", BODY).status == 201

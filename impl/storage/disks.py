@@ -371,6 +371,9 @@ class Disks(Collector):
             end,
         )
 
+    async def imported_among(self, digests: Collection[str]) -> list[tuple[str, str]]:
+        return [found for store in self._serving() for found in await store.imported_among(digests)]
+
     async def check_page(self, after: str, limit: int) -> Checked:
         """Check the next rows of all disks in service; some may be checked, and counted, twice."""
         return together(await asyncio.gather(*(store.check_page(after, limit) for store in self._serving())))

@@ -232,6 +232,10 @@ class Upkeep(Counters, Health, Protocol):
         """
         ...
 
+    async def imported_among(self, digests: Collection[str]) -> list[tuple[str, str]]:
+        """Which of these digests were kept with `keep_imported_part`, each with its path."""
+        ...
+
     async def await_steps(self) -> None:
         """Wait until all steps that were begun so far are durable, or have failed."""
         ...

@@ -83,6 +83,9 @@ class Queries(OpenedDisk):
     async def imported_part(self, path: str, etag: str, part: int) -> str | None:
         return await self._ask_reader(lambda view: view.imported_part(path, etag, part))
 
+    async def imported_among(self, digests: Collection[str]) -> list[tuple[str, str]]:
+        return await self._ask_reader(lambda view: view.imported_among(digests))
+
     async def keep_imported_part(self, path: str, etag: str, part: int, digest: str) -> None:
         await self._ask_writer(lambda _: Batch(imported=[(path, etag, part, digest)]))
 

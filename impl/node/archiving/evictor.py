@@ -4,6 +4,7 @@ A part may go only if every use of it here is by a current version that may be e
 Evict). A part that an older version or an unfinished upload refers to stays: an upload that copied it needs it at
 another place than the archive has it. So does a part that is written, read or held in the meantime, as with the garbage
 collector (impl/storage/uses.py). A crash at any point leaves a whole part or none, and the archive has it either way.
+A part that no head names may go if it caches an imported body; any other may belong to a write that is under way.
 
 The record of an upload's part may be in any slot, whatever slot the part is in. So one slot without a quorum stops
 eviction everywhere: it may hold the one record that forbids it.
@@ -50,13 +51,18 @@ log = structlog.get_logger(__name__)
 
 class _Candidate(msgspec.Struct):
     """A part that may be evicted: the paths that refer to it, whether all of them allow it, and whether an unfinished
-    upload refers to it, too.
+    upload refers to it, too. `is_cache` if it was read for an imported body.
     """
 
     size_bytes: int
     paths: set[str]
     may_go: bool = True
     is_uploading: bool = False
+    is_cache: bool = False
+
+    @property
+    def is_archived(self) -> bool:
+        return self.may_go and (self.is_cache or bool(self.paths))
 
 
 class Evictor(Collector):
@@ -142,7 +148,11 @@ class Evictor(Collector):
         # from here on, any use of a candidate takes it off the list
         self._parts.uses.consider_evicting(oldest_first)
         await self._judge(candidates)
-        going = {digest for (_, digest), candidate in candidates.items() if candidate.paths and candidate.may_go}
+        unnamed = {digest for (_, digest), candidate in candidates.items() if not candidate.paths}
+        for path, digest in await self._store.imported_among(unnamed) if unnamed else ():
+            if cached := candidates.get((self._locate(path)[0], digest)):
+                cached.is_cache = True
+        going = {digest for (_, digest), candidate in candidates.items() if candidate.is_archived}
         uploading = await of_uploads(self._lister, going) if going else set()
         for (_, digest), candidate in candidates.items():
             candidate.is_uploading = digest in uploading
@@ -194,7 +204,7 @@ class Evictor(Collector):
             candidate = candidates[slot, digest]
             if freed_bytes >= too_many_bytes:
                 break
-            if not candidate.paths or not candidate.may_go or candidate.is_uploading:
+            if not candidate.is_archived or candidate.is_uploading:
                 continue
             if not await self._still(candidate, traced):
                 continue

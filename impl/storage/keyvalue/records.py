@@ -82,6 +82,11 @@ def imported_key(path: str, etag: str, part: int) -> str:
     return f"{IMPORTED}{part}/{etag.replace('%', '%25').replace('/', '%2F')}/{path}"
 
 
+def imported_path(key: str) -> str:
+    """The path in an `imported_key`."""
+    return key.split("/", 3)[3]
+
+
 def hash_of(key: str) -> int:
     """What a key adds to `Digest.keys`."""
     return xxhash.xxh3_64_intdigest(key.encode())

@@ -130,7 +130,15 @@ class KeyValueView:
         return [(path, register.set_aside) for path, register in found if register.set_aside is not None]
 
     def imported_part(self, path: str, etag: str, part: int) -> str | None:
-        key = records.imported_key(path, etag, part)
+        return self._imported(records.imported_key(path, etag, part))
+
+    def imported_among(self, digests: Collection[str]) -> list[tuple[str, str]]:
+        with self._lock:
+            keys = [key for key in self._contents.checksums if key.startswith(records.IMPORTED)]
+        found = ((records.imported_path(key), self._imported(key)) for key in keys)
+        return sorted({(path, digest) for path, digest in found if digest is not None and digest in digests})
+
+    def _imported(self, key: str) -> str | None:
         with self._lock:
             try:
                 return self._contents.get(key, str)[0] if key in self._contents.checksums else None

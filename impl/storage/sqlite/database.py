@@ -310,6 +310,12 @@ def imported_part(connection: apsw.Connection, path: str, etag: str, part: int) 
     return None if row is None else str(row[0])
 
 
+def imported_among(connection: apsw.Connection, digests: Collection[str]) -> list[tuple[str, str]]:
+    """The paths and digests of the parts of imported bodies that have one of these digests. Reads the whole table."""
+    rows = connection.execute("SELECT path, digest FROM imported")
+    return sorted({(str(path), str(digest)) for path, digest in rows if digest in digests})
+
+
 def page(connection: apsw.Connection, after: str, limit: int, *, with_bodies: bool) -> list[Loaded | RottenRow]:
     """The next `limit` rows after a path, each verified as far as it is read."""
     columns, load = (f"{WITHOUT_BODY}, body", whole) if with_bodies else (WITHOUT_BODY, unbodied)

@@ -96,6 +96,10 @@ class SqliteView:
         return database.imported_part(self.connection, path, etag, part)
 
     @_translated()
+    def imported_among(self, digests: Collection[str]) -> list[tuple[str, str]]:
+        return database.imported_among(self.connection, digests)
+
+    @_translated()
     def close(self) -> None:
         if not self._is_borrowed:
             self.connection.close()

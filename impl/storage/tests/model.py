@@ -110,6 +110,7 @@ def answers(engine: Engine, view: View) -> Answers:
         "unshipped": waiting,
         "next unshipped": [view.unshipped((each.since_ms, each.path), 1) for each in waiting],
         "imported": [view.imported_part(*key) for key in IMPORTS],
+        "importing": [view.imported_among({view.imported_part(*key) or ""}) for key in IMPORTS],
     }
     for page in PAGES:
         rows = view.page(*page, with_bodies=True) + view.page(*page, with_bodies=False)

@@ -219,6 +219,7 @@ def test_what_a_node_has_recorded_outlives_its_process(engine: Engine, tmp_path:
         assert await store.recall("place") == 7
         assert await store.imported_part("p", "etag", 1) == "digest"
         assert await store.imported_part("p", "other", 1) is None
+        assert [await store.imported_among({digest}) for digest in ("digest", "other")] == [[("p", "digest")], []]
 
     play(engine, tmp_path, record, recall)
 
