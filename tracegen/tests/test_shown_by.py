@@ -144,6 +144,7 @@ SHOWN_BY: Final = {
     "refused-duplicate-means-failed": "guest-sends-twice",
     "refused-gives-turn-back": "queues-overflow",
     "registers-with-parts": "old-versions-kept",
+    "rejoin-without-uploads": "uploads-across-lost-disks",
     "rejoining-paths": "rejoin-under-faults",
     "rejoining-quorum": "rejoin-under-faults",
     "repeated-part-shifts-offsets": "evicted-while-away",

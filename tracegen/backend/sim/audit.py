@@ -80,7 +80,7 @@ def audit(
                 problems.append(f"{node} has accepted a head of {path} and not its part {lacking[0][:12]}")
     for path, digest, slot in _uploading(heads, len(table), write_quorum):
         holders = [node for node in table[slot] if digest in stored[node]]
-        if len(holders) + _replaced(disks, table[slot], holders) < write_quorum:
+        if not holders or len(holders) + _replaced(disks, table[slot], holders) < write_quorum:
             on = ", ".join(holders) or "no disk"
             problems.append(f"the upload {path} names the part {digest[:12]}, which is on {on}; not on {write_quorum}")
     return problems
