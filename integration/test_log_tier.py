@@ -206,3 +206,32 @@ def test_the_past_ends_at_the_floor_even_if_the_hot_tier_still_has_it(tmp_path: 
         wait_until(lambda: node.status()["floor"] > then)
         with refused("InvalidArgument"):
             node.client(at_seq=then).get_object(Bucket="logged", Key="key")
+
+
+@pytest.mark.deep
+def test_a_restore_does_not_bring_a_retired_master_key_back_into_use(tmp_path: Path) -> None:
+    node = Logged(tmp_path, 1)
+
+    def start_with(*secrets: str) -> None:
+        node.stop("n1")
+        keys = [{"name": "default", "secret": f"the {age} master key"} for age in secrets]
+        node.more = {"encryption": {"keys": keys, "rotation_grace_s": 0.1}}
+        node.start("n1")
+
+    with running(node):
+        start_with("old")
+        s3 = node.client()
+        s3.create_bucket(Bucket="logged")
+        for key in ("kept", "deleted"):
+            then = seq_of(s3.put_object(Bucket="logged", Key=key, Body=key.encode(), ServerSideEncryption="AES256"))
+        s3.delete_object(Bucket="logged", Key="deleted")
+        start_with("new", "old")
+        node.json("encryption", "rotate")
+        wait_until(lambda: "retiring" not in node.amberio("encryption", "status").out)
+        done = node.json("restore", "bucket", "logged", "--at", then)
+        start_with("new")
+        assert contents(s3) == {"kept": b"kept", "deleted": b"deleted"}
+        assert (done["restored"], done["unchanged"]) == (1, 1)
+        without_key = node.amberio("restore", "bucket", "logged", "--at", then)
+        assert without_key.code and "lacks the master key" in without_key.err
+        assert contents(s3) == {"kept": b"kept", "deleted": b"deleted"}

@@ -5,7 +5,7 @@ The parts of a body go through the log, too, before the head that names them: th
 
 import asyncio
 import hashlib
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from typing import Final, Protocol
 
 from msgspec.structs import replace
@@ -22,6 +22,9 @@ from impl.storage.log.engine import Row
 
 RESTORE_PAGE: Final = 64
 _AFTER_PARTS: Final = heads.PARTS_START + "\U0010ffff"
+
+Renew = Callable[[str, Head], Awaitable[Head]]
+"""Makes an earlier head of a path fit to be its present one."""
 
 
 class BodySource(Protocol):
@@ -115,7 +118,9 @@ class Objects:
         size_bytes = self.tier.meter.rehydrated_bytes - before_bytes
         return Rehydrated(len(live), size_bytes, page.rows[-1].key if page.has_more else None)
 
-    async def restore(self, prefix: str, at: int, after: str | None, is_dry_run: bool) -> Restored:
+    async def restore(
+        self, prefix: str, at: int, after: str | None, is_dry_run: bool, renew: Renew | None = None
+    ) -> Restored:
         """Give the next paths with this prefix the versions that they had at `at`, by new entries.
 
         History is never rewritten, so a restore can itself be undone, and no sequence number, generation or version id
@@ -129,6 +134,8 @@ class Objects:
             if done.next_after is not None and path > done.next_after:
                 break
             old = then.get(path)
+            if old and renew and _outcome(old, now.get(path)) != "unchanged":
+                old = await renew(path, old)
             outcome = _outcome(old, now.get(path))
             if outcome in ("restored", "deleted") and not is_dry_run:
                 outcome = await self._restore(path, old)

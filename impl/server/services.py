@@ -118,7 +118,7 @@ class Services:
             ConfigurationAdmin(node.node, cluster_keys, random),
             EncryptionAdmin(rotation),
             LifecycleAdmin(s3.buckets),
-            LogAdmin(node.node.log if isinstance(node.node, LoggedNode) else None, s3.buckets),
+            LogAdmin(node.node.log if isinstance(node.node, LoggedNode) else None, s3.buckets, rotation),
             lakehouse.admin,
         )
         native = NativeApi(node.node, encryption, writers)

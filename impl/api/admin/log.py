@@ -6,6 +6,7 @@ import msgspec
 
 from impl.access.bucket import of_head, path_of
 from impl.api.admin.endpoints import endpoint
+from impl.api.encryption.rotation import Rotation
 from impl.api.s3.bucket.buckets import Buckets
 from impl.errors import InvalidArgument
 from impl.logtier.reports import DrillReport, LogStatus, Rehydrated, Restored
@@ -40,9 +41,10 @@ class Restore(Keys, frozen=True, kw_only=True):
 class LogAdmin:
     """The operations on the tier; `service` is None on a node without one."""
 
-    def __init__(self, service: "LogService | None", buckets: Buckets) -> None:
+    def __init__(self, service: "LogService | None", buckets: Buckets, rotation: Rotation) -> None:
         self._service = service
         self._buckets = buckets
+        self._rotation = rotation
 
     @endpoint("GET", "/log", "GetLogStatus")
     async def status(self) -> LogStatus:
@@ -65,7 +67,7 @@ class LogAdmin:
         """Restore a page of keys to a sequence number, by new writes. Go on from `next_after` until that is null."""
         prefix = await self._prefix(asked)
         await self._check_owner(asked.bucket, asked.at)
-        return await self._log().objects.restore(prefix, asked.at, asked.after, asked.dry_run)
+        return await self._log().objects.restore(prefix, asked.at, asked.after, asked.dry_run, self._rotation.renewed)
 
     @endpoint("POST", "/buckets/{bucket}/rehydrate", "RehydrateBucket")
     async def rehydrate(self, asked: Keys) -> Rehydrated:

@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterator
 from typing import Final
 
 import structlog
+from msgspec.structs import replace
 from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
@@ -20,7 +21,7 @@ from impl.doors import Clock
 from impl.errors import BadSeal, InvalidArgument, KeyUnavailable, NoQuorum, NotReady, Overloaded
 from impl.keys.cluster_keys import Canary, ClusterKeys, State, Use
 from impl.keys.master import MasterKeys, key_ids_in
-from impl.model import CONTROL_START, ENVELOPE, UPLOADS_START, Attributes
+from impl.model import CONTROL_START, ENVELOPE, UPLOADS_START, Attributes, Head, head_of
 from impl.protocol.change import Condition
 
 PAGE: Final = 256
@@ -76,6 +77,17 @@ class Rotation(Collector):
             raise InvalidArgument(f"{key_id[:80]!r} is not the id of a missing key; see `amberio encryption status`")
         await self.keys.change_canary(lambda canary: _moved(canary, (key_id,), "retired"))
         self._requested.set()
+
+    async def renewed(self, path: str, head: Head) -> Head:
+        """An earlier head of a path, as the rotations since would have left it. Raises KeyUnavailable, BadSeal."""
+        key_ids = [key_id for key_id, use in (await self.keys.canary()).items() if use.state != "active"]
+        versions = []
+        for version in head.versions:
+            old = _sealed_by(key_ids, path, version.attributes)
+            new = {name: await self.keys.resealed(value) for name, value in old}
+            attributes = tuple((name, new.get(name, value)) for name, value in version.attributes)
+            versions.append(replace(version, attributes=attributes))
+        return head_of(head.generation, tuple(versions), head.recent, head.updated_at_ms)
 
     async def look(self) -> None:
         """Report missing keys; otherwise, finish the rotation that is under way, if any."""
