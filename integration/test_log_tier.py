@@ -113,6 +113,19 @@ def test_a_sequence_number_that_means_nothing_is_refused(node: Logged, bucket: s
         node.client(at_seq=seq).list_objects_v2(Bucket=bucket)
 
 
+@pytest.mark.deep
+def test_a_transition_is_refused_as_it_could_never_be_made(tmp_path: Path) -> None:
+    place = {"archive_type": "directory", "directory": {"path": str(tmp_path / "archive")}}
+    rule = {"Status": "Enabled", "Filter": {}, "Transitions": [{"Days": 1, "StorageClass": "GLACIER"}]}
+    with running(node := Logged(tmp_path, 1, more={"archive": place | {"evict_above_bytes": 2**40}})):
+        s3 = node.client()
+        s3.create_bucket(Bucket="plain")
+        s3.put_bucket_lifecycle_configuration(Bucket="plain", LifecycleConfiguration={"Rules": [rule]})
+        s3.create_bucket(Bucket="logged")
+        with refused("InvalidStorageClass"):
+            s3.put_bucket_lifecycle_configuration(Bucket="logged", LifecycleConfiguration={"Rules": [rule]})
+
+
 def test_no_client_can_write_over_the_archive_of_the_log(node: Logged) -> None:
     before = node.status()["last"]
     assert node.request("PUT /_/api/v1/blobs/_amberio-log/manifest", b"mine").status == 201

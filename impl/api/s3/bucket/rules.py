@@ -46,6 +46,8 @@ class Rules:
         """PutBucketLifecycleConfiguration. Transitions are refused where they could have no effect."""
         wanted = rule_checks.lifecycle(await documents.read_as(call, LifecycleConfiguration, wishes.OLDER_TRANSITIONS))
         if any(rule.transition for rule in wanted.rule):
+            if self._buckets.writers.node.is_logged(f"{call.bucket}/"):
+                raise errors.InvalidStorageClass("A logged bucket has no transitions: all of it goes to the archive.")
             if self._buckets.writers.node.cold_tier is None:
                 raise errors.InvalidStorageClass("Transitions need an archive with archive.evict_above_bytes set.")
             if call.found.is_versioned:
