@@ -21,6 +21,8 @@ from impl.protocol.retention import NO_LOCK, lock_of
 from impl.storage.log.engine import Row
 
 RESTORE_PAGE: Final = 64
+SCAN_ROWS_MAX: Final = 1024
+"""Scans grow to this while their reader wants more: each costs a request to every run, however short it is."""
 _AFTER_PARTS: Final = heads.PARTS_START + "\U0010ffff"
 
 Renew = Callable[[str, Head], Awaitable[Head]]
@@ -106,7 +108,7 @@ class Objects:
                     yield row.key, head
             if not scanned.has_more:
                 return
-            after = max(after, scanned.rows[-1].key)
+            after, page = max(after, scanned.rows[-1].key), min(4 * page, SCAN_ROWS_MAX)
 
     async def rehydrate(self, prefix: str, after: str | None) -> Rehydrated:
         """Take the next objects with this prefix back into the hot tier, with the parts of their current versions."""
