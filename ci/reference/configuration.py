@@ -119,7 +119,7 @@ MEANINGS: Final = {
         "ships_at_once": "how many segments are uploaded in parallel",
         "trim_after_s": "how long shipped entries stay in the log; a node that is away for longer loses its hot tier",
         "fanout": "how many runs of one level are merged into one of the next",
-        "retention_s": "how far back reads and restores can go, at least; it must be longer than any one upload takes",
+        "retention_s": "how far back reads and restores can go, at least; a request whose body takes longer is refused",
         "drill_every_s": "the rest between two restore drills",
         "hot_bytes": "how much of what the archive has a node also keeps on its disk",
         "pool_bytes": "how much of that it keeps in memory",

@@ -10,7 +10,7 @@ from typing import Final, Protocol
 
 from msgspec.structs import replace
 
-from impl.errors import BadBytes, BodyCutShort, LogUnavailable, OutcomeUnknown, TooLarge
+from impl.errors import BadBytes, BodyCutShort, LogUnavailable, OutcomeUnknown, RequestTimeout, TooLarge
 from impl.logtier import heads
 from impl.logtier.reports import Rehydrated, Restored
 from impl.logtier.reseeding import ERA
@@ -60,9 +60,13 @@ class Objects:
         return await self.tier.update(path, decide)
 
     async def store(self, body: BodySource, inline_bytes_max: int) -> Stored:
-        """Append a body to the log in parts, unless it fits into a head. Raises TooLarge, BodyCutShort."""
+        """Append a body to the log in parts, unless it fits into a head. Raises TooLarge, BodyCutShort.
+
+        Raises RequestTimeout if that took so long that its first parts, which no head names yet, may have expired.
+        """
         part_bytes, parts, size_bytes = self.tier.around.sizes.part_bytes, list[PartRef](), 0
-        waiting = bytearray()
+        waiting, clock, retention_s = bytearray(), self.tier.around.clock, self.tier.settings.retention_s
+        began_s = clock.monotonic_s()
         while piece := await body.read():
             size_bytes += len(piece)
             if size_bytes > self._object_bytes_max:
@@ -77,6 +81,8 @@ class Objects:
             return Stored(bytes(waiting), (), size_bytes, hashlib.sha256(waiting).hexdigest()[:32])
         if waiting:
             parts.append(await self._put_part(bytes(waiting)))
+        if clock.monotonic_s() - began_s >= retention_s:
+            raise RequestTimeout(f"the body took more than {retention_s:g} s; send it faster, or raise log.retention_s")
         whole = hashlib.sha256("".join(part.digest for part in parts).encode()).hexdigest()[:32]
         return Stored(None, tuple(parts), size_bytes, f"{whole}-{len(parts)}")
 

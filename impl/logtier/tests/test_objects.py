@@ -1,10 +1,15 @@
-"""Objects, on a tier that only counts what it is asked."""
+"""Objects, on a tier that only pretends."""
 
 import asyncio
-from typing import cast
+from types import SimpleNamespace
+from typing import Any, cast
 
+import pytest
+
+from impl.errors import RequestTimeout
 from impl.logtier import heads
 from impl.logtier.objects import Objects
+from impl.logtier.settings import LogSettings
 from impl.logtier.tier import Scanned, Tier
 from impl.model import head_of
 from impl.storage.log.engine import Row
@@ -29,3 +34,22 @@ def test_a_short_list_passes_over_many_deleted_keys_in_few_scans() -> None:
 
     assert asyncio.run(paths()) == [row.key for row in tier.rows]
     assert tier.limits[0] == 2 and len(tier.limits) < 10
+
+
+def test_a_body_is_refused_if_its_first_part_may_have_expired_before_the_last_came() -> None:
+    def store(takes_s: float) -> int:
+        async def read() -> bytes:
+            return next(pieces, b"")
+
+        async def put(key: str, value: bytes) -> int:
+            return 1
+
+        pieces, clock = iter([b"first", b"last"]), SimpleNamespace(monotonic_s=iter((0, takes_s)).__next__)
+        around = SimpleNamespace(clock=clock, sizes=SimpleNamespace(part_bytes=5))
+        tier: Any = SimpleNamespace(around=around, settings=LogSettings(retention_s=10), put=put)
+        body: Any = SimpleNamespace(read=read, size_bytes=None)
+        return len(asyncio.run(Objects(tier, 100).store(body, 1)).parts)
+
+    assert store(takes_s=9) == 2
+    with pytest.raises(RequestTimeout, match=r"log\.retention_s"):
+        store(takes_s=10)
