@@ -85,3 +85,16 @@ def test_a_node_that_lost_its_disk_makes_no_new_archive_where_the_old_one_is_not
         (tmp_path / "archive").mkdir()
         nodes.start("n3")
         assert list((tmp_path / "archive").iterdir()) == []
+
+
+def test_what_only_an_earlier_archive_has_is_not_evicted(tmp_path: Path) -> None:
+    with running(nodes := Importing(tmp_path / "nodes", 1)):
+        assert nodes.put("n1", "bucket/key", BODY).status == 201
+        nodes.stop("n1")
+        nodes.archive = {"key_prefix": "other/", "evict_above_bytes": 1}
+        nodes.start("n1")
+        wait_until(lambda: not nodes.has_parts() or "not evicted" in nodes.log("n1"))
+        assert nodes.get("n1", "bucket/key").body == BODY
+        assert nodes.ask("n1", "POST", "/_/api/v1/archive/blobs/bucket/key").status == 200
+        wait_until(lambda: not nodes.has_parts())
+        assert nodes.get("n1", "bucket/key").body == BODY

@@ -6,6 +6,9 @@ another place than the archive has it. So does a part that is written, read or h
 collector (impl/storage/uses.py). A crash at any point leaves a whole part or none, and the archive has it either way.
 A part that no head names may go if it caches an imported body; any other may belong to a write that is under way.
 
+The archive is asked first whether it has the object: a record does not say of which archive it is, and the
+configuration may name another one by now.
+
 The record of an upload's part may be in any slot, whatever slot the part is in. So one slot without a quorum stops
 eviction everywhere: it may hold the one record that forbids it.
 
@@ -13,7 +16,8 @@ Bounds: a pass holds the names of about FILES_MAX parts, and reads the registers
 successive passes judge one range of slots after the other, and "least recently used" holds within each range.
 """
 
-from collections.abc import Iterator, Sequence
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
 from typing import Final
 
@@ -24,6 +28,7 @@ from prometheus_client.registry import Collector
 
 from impl import metrics
 from impl.doors import Clock
+from impl.errors import ArchiveError
 from impl.model import UPLOAD_PARTS_START, Head, Register
 from impl.node.request.lister import Lister
 from impl.node.topology import Topology
@@ -45,6 +50,10 @@ FILES_MAX: Final = 100_000
 SLOTS_AT_ONCE: Final = 64
 PAGE: Final = 500
 PAGE_REST_S: Final = 0.005
+PARTS_AT_ONCE: Final = 16
+"""Parts about whose paths the archive is asked concurrently."""
+UNCONFIRMED_MAX: Final = 64
+"""A pass ends once the archive has not confirmed so many paths."""
 
 log = structlog.get_logger(__name__)
 
@@ -78,12 +87,15 @@ class Evictor(Collector):
         *,
         clock: Clock,
         above_bytes: int,
+        is_held: Callable[[str, Head], Awaitable[bool]],
     ) -> None:
         self._topology = topology
         self._lister = lister
         self._locate = topology.locate
         self._slots = topology.stored_slots  # parts of slots that have moved away take room until they are collected
         self._above_bytes = above_bytes
+        self._is_held = is_held
+        self._reported = ""
         self._store = store
         self._parts = parts
         self._tracer = tracer
@@ -200,13 +212,21 @@ class Evictor(Collector):
         count = 0
         freed_bytes = 0
         traced: set[tuple[str, bool]] = set()
-        for slot, digest in oldest_first:
+        asked: set[str] = set()
+        unconfirmed: dict[str, str] = {}
+        going = [part for part in oldest_first if candidates[part].is_archived and not candidates[part].is_uploading]
+        for at, (slot, digest) in enumerate(going):
             candidate = candidates[slot, digest]
-            if freed_bytes >= too_many_bytes:
+            if freed_bytes >= too_many_bytes or len(unconfirmed) >= UNCONFIRMED_MAX:
                 break
-            if not candidate.is_archived or candidate.is_uploading:
-                continue
-            if not await self._still(candidate, traced):
+            if not candidate.paths <= asked:
+                paths = sorted(
+                    {path for part in going[at : at + PARTS_AT_ONCE] for path in candidates[part].paths} - asked
+                )
+                reasons = await asyncio.gather(*map(self._why_unconfirmed, paths))
+                unconfirmed |= {path: reason for path, reason in zip(paths, reasons, strict=True) if reason}
+                asked.update(paths)
+            if not candidate.paths.isdisjoint(unconfirmed) or not await self._still(candidate, traced):
                 continue
             self._tracer.flush()
             if await self._parts.evict(slot, digest):
@@ -217,6 +237,20 @@ class Evictor(Collector):
         self._evicted_bytes += freed_bytes
         if count:
             log.info("evicted", parts=count, size_bytes=freed_bytes, left_bytes=self._size_bytes)
+        first = next(iter(unconfirmed), "")
+        if first and first != self._reported:
+            log.warning("recorded as archived, but not evicted", path=first, reason=unconfirmed[first])
+        self._reported = first
+
+    async def _why_unconfirmed(self, path: str) -> str:
+        """Why the archive does not confirm that it has this path's head; "" if it does."""
+        head = await self._store.look(path, lambda register: register.head)
+        try:
+            if head is not None and await self._is_held(path, head):
+                return ""
+        except ArchiveError as error:
+            return str(error)
+        return "the archive does not have this version; have its bucket, directory or key_prefix been changed?"
 
     async def _still(self, candidate: _Candidate, traced: set[tuple[str, bool]]) -> bool:
         """Do all paths that refer to this part still allow eviction? If so, trace it, once for each path."""

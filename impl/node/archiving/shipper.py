@@ -147,6 +147,10 @@ class Shipper:
                 self._report(path, committed)
             return True
 
+    async def is_held(self, path: str, head: Head) -> bool:
+        """Does the archive hold this very head now? Nothing is recorded. Raises what Archive does."""
+        return holds(head, as_ours(head, await self._seen(path)))
+
     async def _ship(self, path: str, known: Known | None, may_send: bool) -> Shipped | None:
         is_in_doubt = False
         for _ in range(LOOKS_MAX):

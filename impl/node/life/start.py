@@ -221,7 +221,14 @@ async def _tiering(common: Common, serving: Serving) -> Tiering:
         topology, wanted, store, shipper, refusals, records, reach=reach, liveness=liveness, clock=clock
     )
     evictor = Evictor(
-        topology, store, parts, serving.lister, common.tracer, clock=clock, above_bytes=wanted.evict_above_bytes
+        topology,
+        store,
+        parts,
+        serving.lister,
+        common.tracer,
+        clock=clock,
+        above_bytes=wanted.evict_above_bytes,
+        is_held=shipper.is_held,
     )
     importer = Importer(
         topology, tier, reader, serving.coordinator, scan=common.settings.init_scan, liveness=liveness, clock=clock

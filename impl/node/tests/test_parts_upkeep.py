@@ -18,7 +18,7 @@ from impl import metrics
 from impl.archive.tests.rig import Clock
 from impl.cluster.peers import Peers
 from impl.errors import AmberioError, NeverWritten
-from impl.model import NO_BALLOT, PART_BYTES, VIRGIN, Ballot, PartRef, Register, ReplicaSet, slot_of
+from impl.model import NO_BALLOT, PART_BYTES, VIRGIN, Ballot, Head, PartRef, Register, ReplicaSet, slot_of
 from impl.node.archiving import evictor
 from impl.node.archiving.evictor import Evictor
 from impl.node.limits import Timing
@@ -74,6 +74,10 @@ class NoUploads:
         return SimpleNamespace(items=(), next_after=None)
 
 
+async def always_held(path: str, head: Head) -> bool:
+    return True
+
+
 @dataclass
 class Node:
     """A node with two disks. For each path, it has a head and the part that this refers to."""
@@ -101,7 +105,16 @@ class Node:
         self.scrubber = Scrubber(
             topology, self.store, self.parts, self.uploads, clock=self.clock, bytes_per_s=PART_BYTES
         )
-        self.evictor = Evictor(topology, self.store, self.parts, lister, Remembering(), clock=self.clock, above_bytes=1)
+        self.evictor = Evictor(
+            topology,
+            self.store,
+            self.parts,
+            lister,
+            Remembering(),
+            clock=self.clock,
+            above_bytes=1,
+            is_held=always_held,
+        )
 
     def file_of(self, path: str) -> Path:
         return self.layout.parts(slot_of(path, SLOTS)) / digest_of(path)
