@@ -1,6 +1,7 @@
 """A directory as the archive after a loss: of a disk, of its mount, or of the whole cluster, whose name stays."""
 
 import random
+import re
 import shutil
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -98,3 +99,25 @@ def test_what_only_an_earlier_archive_has_is_not_evicted(tmp_path: Path) -> None
         assert nodes.ask("n1", "POST", "/_/api/v1/archive/blobs/bucket/key").status == 200
         wait_until(lambda: not nodes.has_parts())
         assert nodes.get("n1", "bucket/key").body == BODY
+
+
+def test_a_restore_brings_the_parts_of_a_multipart_upload_back_to_the_other_replicas(tmp_path: Path) -> None:
+    parts = [bytes(5 * 1024**2), b"the last part"]
+    with running(nodes := Importing(tmp_path / "nodes", 2, archive={"evict_above_bytes": 1})):
+        assert nodes.ask("n1", "PUT", "/bucket").status == 200
+        (upload,) = re.findall(
+            "<UploadId>(.*)</UploadId>", nodes.ask("n1", "POST", "/bucket/key?uploads").body.decode()
+        )
+        target, listed = f"/bucket/key?uploadId={upload}", ""
+        for number, part in enumerate(parts, 1):
+            etag = nodes.ask("n1", "PUT", f"{target}&partNumber={number}", part).headers["etag"]
+            listed += f"<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>"
+        document = f"<CompleteMultipartUpload>{listed}</CompleteMultipartUpload>"
+        assert nodes.ask("n1", "POST", target, document.encode()).status == 200
+        wait_until(lambda: not nodes.has_parts())
+        nodes.close()
+        nodes.archive = {}
+        nodes.start()
+        assert nodes.ask("n1", "POST", "/_/api/v1/archive/restore/bucket/key").status == 200
+        (item,) = nodes.ask("n2", "GET", "/_/api/v1/archive/index").json["items"]
+        assert [each["is_here"] for each in item["ranges"]] == [True, True]

@@ -329,9 +329,11 @@ class Node:
         head = await self.head(path)
         if head is None or head.deleted:
             raise NeverWritten(f"{path!r} was never written, or is deleted")
-        if head.parts:
-            await self.store(path, _Pieces(self.body(path, head, 0, head.stored_bytes), head.stored_bytes))
-        elif head.is_imported:
+        start = 0
+        for ref in head.parts:  # one by one: cut anew, the body of a multipart upload would have other parts
+            await self.store(path, _Pieces(self.body(path, head, start, start + ref.size_bytes), ref.size_bytes), 0)
+            start += ref.size_bytes
+        if head.is_imported:
             await self._write_anew(path, head)
         return head.size_bytes
 
