@@ -175,6 +175,22 @@ def test_versions_are_converted_and_back_and_clients_see_no_change(tmp_path: Pat
         assert seen("n2") == before
 
 
+def test_a_version_whose_body_is_lost_keeps_no_other_from_being_converted(tmp_path: Path) -> None:
+    with running(Coded(tmp_path, 3, replication={"total_slots": 1}, healing=SOON)) as nodes:
+        bodies = [os.urandom(100_000) for _ in range(3)]
+        for body in bodies:
+            assert nodes.ask("n1", "PUT", f"{blob('kept/a')}?versioned=true", body).status == 201
+        wait_until(lambda: len(nodes.files("parts")) == 9)
+        nodes.close()
+        for file in nodes.files("parts"):
+            if file.read_bytes() == bodies[1]:
+                file.unlink()
+        nodes.more = {"bodies": {"rs": {"k": 2, "m": 1}}}
+        nodes.start()
+        wait_until(lambda: (len(nodes.files("parts")), len(nodes.files("shards"))) == (0, 6), 30)
+        assert [nodes.ask("n2", "GET", f"{blob('kept/a')}?version={at}").body for at in (1, 3)] == bodies[::2]
+
+
 def test_a_coded_body_is_archived_and_comes_back_when_all_its_shards_are_gone(tmp_path: Path) -> None:
     (tmp_path / "archive").mkdir()
     archive = {"archive_type": "directory", "directory": {"path": str(tmp_path / "archive")}}

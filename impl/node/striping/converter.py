@@ -13,7 +13,7 @@ import structlog
 
 from impl.cluster.epochs import Epochs
 from impl.cluster.liveness import Liveness
-from impl.errors import AmberioError
+from impl.errors import AmberioError, BadBytes
 from impl.model import PART_BYTES, UPLOAD_PARTS_START, Code, Head, PartRef
 from impl.node.node import Requests
 from impl.node.striping.holders import Holders
@@ -104,18 +104,25 @@ class Converter:
         if not all(map(self._holders.is_up, group.nodes if code is None else self._homes.of(slot, code).nodes)):
             return True
         at_once = max(1, min(PARTS_AT_ONCE, int(self._pace.bytes_per_s * self._grace_s() / 8) // PART_BYTES))
+        is_done = True
         try:
             for first in range(0, len(others), at_once):
-                await self._recode(path, slot, others[first : first + at_once], code)
+                is_done &= await self._recode(path, slot, others[first : first + at_once], code)
         except AmberioError as error:
             log.warning("a body is not converted", path=path, reason=str(error))
             return False
-        return True
+        return is_done
 
-    async def _recode(self, path: str, slot: int, refs: Sequence[PartRef], code: Code | None) -> None:
+    async def _recode(self, path: str, slot: int, refs: Sequence[PartRef], code: Code | None) -> bool:
+        """False if a part is lost; the others are converted all the same."""
         recoded = []
         for ref in refs:
             await self._pace.spend(ref.size_bytes)
-            recoded.append(await self._requests.uploads.recode(slot, self._topology.groups[slot], ref, code))
-        await self._requests.coordinator.run(path, Change(operation="read", parts=tuple(recoded)))
+            try:
+                recoded.append(await self._requests.uploads.recode(slot, self._topology.groups[slot], ref, code))
+            except BadBytes as error:
+                log.warning("a body is not converted", path=path, reason=str(error))
+        if recoded:
+            await self._requests.coordinator.run(path, Change(operation="read", parts=tuple(recoded)))
         self._totals.stripes["converted"] += len(recoded)
+        return len(recoded) == len(refs)
