@@ -156,7 +156,8 @@ class Archivist:
         after = NOTHING_AFTER
         waiting: set[str] = set()
         # under steady writes the queue has no end, yet what is passed over must get another turn
-        for _ in range(self._store.backlog.registers // PAGE_MAX + 2):
+        # (the total falls below 0 as registers change that were written before their path had a mode)
+        for _ in range(max(0, self._store.backlog.registers) // PAGE_MAX + 2):
             page = await self._store.unshipped(after, PAGE_MAX)
             oldest = await self._store.unshipped(NOTHING_AFTER, 1) if waiting else page
             self._oldest_ms = oldest[0].since_ms if oldest else None

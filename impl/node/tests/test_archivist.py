@@ -79,6 +79,18 @@ def test_under_steady_writes_a_pass_ends_and_the_lag_is_that_of_what_still_waits
     run(tmp_path, story)
 
 
+def test_shipping_goes_on_after_objects_were_overwritten_that_are_older_than_their_mode(tmp_path: Path) -> None:
+    async def story(store: RegisterStore) -> None:
+        store.backlog.lose(2 * archiving.PAGE_MAX, 0, 0)  # each is subtracted, and was never added
+        here = Here(0.0)
+        ships = archivist(store, here, here)
+        await ships.ship_due()
+        await asyncio.gather(*ships._shipping.values())
+        assert here.tried_s
+
+    run(tmp_path, story)
+
+
 LIFE_S = ArchiveSettings().request_life_s
 
 
