@@ -54,6 +54,7 @@ PARTS_AT_ONCE: Final = 16
 """Parts about whose paths the archive is asked concurrently."""
 UNCONFIRMED_MAX: Final = 64
 """A pass ends once the archive has not confirmed so many paths."""
+NOT_HELD: Final = "the archive does not have this version; have its bucket, directory or key_prefix been changed?"
 
 log = structlog.get_logger(__name__)
 
@@ -226,6 +227,8 @@ class Evictor(Collector):
                 reasons = await asyncio.gather(*map(self._why_unconfirmed, paths))
                 unconfirmed |= {path: reason for path, reason in zip(paths, reasons, strict=True) if reason}
                 asked.update(paths)
+            if NOT_HELD in map(unconfirmed.get, candidate.paths):
+                self._parts.uses.used((slot, digest))  # or every pass would begin with it, and get no further
             if not candidate.paths.isdisjoint(unconfirmed) or not await self._still(candidate, traced):
                 continue
             self._tracer.flush()
@@ -250,7 +253,7 @@ class Evictor(Collector):
                 return ""
         except ArchiveError as error:
             return str(error)
-        return "the archive does not have this version; have its bucket, directory or key_prefix been changed?"
+        return NOT_HELD
 
     async def _still(self, candidate: _Candidate, traced: set[tuple[str, bool]]) -> bool:
         """Do all paths that refer to this part still allow eviction? If so, trace it, once for each path."""

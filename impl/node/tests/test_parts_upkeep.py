@@ -74,10 +74,6 @@ class NoUploads:
         return SimpleNamespace(items=(), next_after=None)
 
 
-async def always_held(path: str, head: Head) -> bool:
-    return True
-
-
 @dataclass
 class Node:
     """A node with two disks. For each path, it has a head and the part that this refers to."""
@@ -88,6 +84,7 @@ class Node:
     disk: BadSectors
     clock: Clock = field(default_factory=Clock)
     other: Other = field(default_factory=Other)
+    not_archived: set[str] = field(default_factory=set)
 
     def __post_init__(self) -> None:
         self.uploads = Uploads("n1", self.parts, cast(Peers, self.other), timing=Timing(), object_bytes_max=1 << 30)
@@ -113,8 +110,11 @@ class Node:
             Remembering(),
             clock=self.clock,
             above_bytes=1,
-            is_held=always_held,
+            is_held=self.is_held,
         )
+
+    async def is_held(self, path: str, head: Head) -> bool:
+        return path not in self.not_archived
 
     def file_of(self, path: str) -> Path:
         return self.layout.parts(slot_of(path, SLOTS)) / digest_of(path)
@@ -302,6 +302,24 @@ def test_a_part_that_is_named_again_while_it_is_collected_stays_whatever_the_evi
             await node.collect()
             assert (await node.store.read(path)).head is not None
             assert path in node.there()
+
+    asyncio.run(story())
+
+
+def test_bodies_that_the_archive_turns_out_not_to_have_stay_and_do_not_hold_up_the_others(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def story() -> None:
+        monkeypatch.setattr(evictor, "UNCONFIRMED_MAX", 1)
+        monkeypatch.setattr(evictor, "PARTS_AT_ONCE", 1)
+        async with running(tmp_path) as node:
+            for path in PATHS:
+                await node.store.apply(path, slot_of(path, SLOTS), _archived)
+                node.parts.uses.used((slot_of(path, SLOTS), digest_of(path)))
+            node.not_archived = set(PATHS[:2])
+            for _ in range(3):
+                await node.evictor.look()
+            assert node.there() == node.not_archived
 
     asyncio.run(story())
 
