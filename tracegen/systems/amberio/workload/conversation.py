@@ -222,7 +222,7 @@ async def _change_settings(shared: Shared, one: Connection, other: Connection, b
 
 async def _use_uploads(shared: Shared, one: Connection, bucket: str) -> str:
     async def ask(method: str, target: str, headers: Sequence[tuple[str, str]], body: bytes | None) -> Answer:
-        if method == "GET":  # the model repeats it itself
+        if method == "GET" and "?" not in target:  # the model repeats it itself
             return await one.request(method, target, headers, body, shared.workload.deadline_s)
         return await _ask(shared, one, method, target, headers, body)
 

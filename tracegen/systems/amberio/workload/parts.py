@@ -37,5 +37,6 @@ def cut(body: bytes, count: int, name: str) -> Parts:
     if chance.random() < 0.5:
         sent.insert(0, (chance.choice(numbers), b"replaced"))
     if chance.random() < 0.5:
-        sent.insert(chance.randint(0, len(sent)), (numbers[-1] + 1, b"left out"))
+        unused = [number for number in range(1, numbers[-1] + 2) if number not in numbers]
+        sent.insert(chance.randint(0, len(sent)), (chance.choice(unused), b"left out"))
     return Parts(tuple(sent), tuple(numbers))

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 from urllib.parse import quote
+from xml.etree import ElementTree
 
 from tracegen.backend.face import Answer
 from tracegen.errors import Lost, NotSent
@@ -50,7 +51,7 @@ class _Upload:
 
 
 class UploadsModel:
-    """The object at `target`, which does not exist yet, and its uploads. A GET raises only Lost and NotSent."""
+    """The object at `target`, which does not exist yet, and its uploads. Its GET raises only Lost, NotSent."""
 
     def __init__(self, ask: Ask, target: str, chance: random.Random) -> None:
         self._ask = ask
@@ -95,7 +96,7 @@ class UploadsModel:
         if len(upload.parts) < len(NUMBERS) and chance.random() < 0.5:
             return await self._send_any(upload)
         does = (self._send_any, self._complete_wrongly, self._complete_if_absent, self._complete, self._abort)
-        (step,) = chance.choices(does, (6, 3, 3, 3, 1))
+        (step,) = chance.choices((*does, self._complete_with_some), (6, 3, 3, 2, 1, 2))
         return await step(upload)
 
     async def _begin(self) -> str:
@@ -117,9 +118,21 @@ class UploadsModel:
         return "" if answer.status == 200 else f"a part of an open upload is refused: {answer.status}"
 
     async def _complete(self, upload: _Upload) -> str:
-        """Complete the upload with all its parts, which must work."""
+        """Complete the upload with all its parts, which must be those that it lists. That must work."""
         if not upload.parts:
             return await self._abort(upload)
+        if (listed := await self._listed_parts(upload)) != upload.named:
+            return f"an upload lists the parts {listed}, not {upload.named}"
+        return await self._complete_with(upload)
+
+    async def _complete_with_some(self, upload: _Upload) -> str:
+        """Leave out a part, which need not be the last."""
+        if len(upload.parts) < 2:
+            return ""
+        del upload.parts[self._chance.choice(sorted(upload.parts))]
+        return await self._complete_with(upload)
+
+    async def _complete_with(self, upload: _Upload) -> str:
         answer = await self._completed(upload, upload.named)
         if answer.status != 200:
             return f"an upload cannot be completed with its own parts: {answer.status} {answer.body[:200]!r}"
@@ -146,6 +159,20 @@ class UploadsModel:
         answer = await self._ask("DELETE", self._of(upload), (), None)
         self._open.remove(upload)
         return "" if answer.status == 204 else f"an open upload cannot be aborted: {answer.status}"
+
+    async def _listed_parts(self, upload: _Upload) -> Named:
+        """What ListParts returns, in pages of two."""
+        listed: list[tuple[int, str]] = []
+        marker = "0"
+        for _ in NUMBERS:
+            answer = await self._ask("GET", f"{self._of(upload)}&max-parts=2&part-number-marker={marker}", (), None)
+            page = ElementTree.fromstring(answer.body)
+            parts = page.iterfind("{*}Part")
+            listed += [(int(part.findtext("{*}PartNumber", "")), part.findtext("{*}ETag", "")) for part in parts]
+            if page.findtext("{*}IsTruncated") != "true":
+                break
+            marker = page.findtext("{*}NextPartNumberMarker", "")
+        return listed
 
     async def _completed(self, upload: _Upload, named: Named, headers: Sequence[tuple[str, str]] = ()) -> Answer:
         parts = "".join(f"<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>" for number, etag in named)

@@ -6,7 +6,7 @@ hardly ever empties a key or tags an old version before a read, and lists only f
 
 import random
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 from urllib.parse import urlencode
 from xml.etree import ElementTree
@@ -32,9 +32,10 @@ class _Listing:
     query: str
     start: str
     following: Mapping[str, str]
+    delimiter: str = ""
 
 
-_OBJECTS_V1: Final = _Listing("delimiter=!", "marker", {"marker": "NextMarker"})  # no NextMarker without a delimiter
+_OBJECTS_V1: Final = _Listing("", "marker", {"marker": "NextMarker"}, "!")  # no NextMarker without a delimiter
 _OBJECTS_V2: Final = _Listing("list-type=2", "start-after", {"continuation-token": "NextContinuationToken"})
 _VERSIONS: Final = _Listing(
     "versions", "key-marker", {"key-marker": "NextKeyMarker", "version-id-marker": "NextVersionIdMarker"}
@@ -72,6 +73,7 @@ class VersionsModel:
         for prefix, page_size in (("", 1), (chance.choice(PREFIXES), 2)):
             listing = chance.choice((_OBJECTS_V1, _OBJECTS_V2, _OBJECTS_V2, _VERSIONS))
             lists.append((listing, prefix, chance.choice(STARTS), page_size))
+        lists += [(replace(listing, delimiter="/"), "", "", 1) for listing in (_OBJECTS_V1, _OBJECTS_V2, _VERSIONS)]
         for each in lists:
             if wrong := await self._list(*each):
                 return wrong
@@ -119,14 +121,15 @@ class VersionsModel:
         A client that `is_deleting` deletes each page before it asks for the next, whose marker is then gone.
         """
         expected = self._entries(listing, [key for key in KEYS if key.startswith(prefix) and key > start])
-        first = {"prefix": prefix, listing.start: start, "max-keys": str(page_size)}
+        first = {"prefix": prefix, "delimiter": listing.delimiter, listing.start: start, "max-keys": str(page_size)}
         following: dict[str, str] = {}
         found: list[Entry] = []
         for _ in range(len(KEYS) + len(self._versions)):
-            query = urlencode({name: value for name, value in (first | following).items() if value})
-            answer = await self._ask("GET", f"{self._bucket}?{listing.query}&{query}", (), None)
+            given = urlencode({name: value for name, value in (first | following).items() if value})
+            query = f"{listing.query}&{given}".removeprefix("&")
+            answer = await self._ask("GET", f"{self._bucket}?{query}", (), None)
             if answer.status != 200:
-                return f"the list with {listing.query}&{query} is answered with {answer.status}"
+                return f"the list with {query} is answered with {answer.status}"
             page = ElementTree.fromstring(answer.body)
             found += _entries_in(page)
             for _, key, version in _entries_in(page) if is_deleting else ():
@@ -137,11 +140,18 @@ class VersionsModel:
         return "" if found == expected else f"the list with {listing.query} and {first} has {found}, not {expected}"
 
     def _entries(self, listing: _Listing, keys: list[str]) -> list[Entry]:
-        if listing is _VERSIONS:
-            return [
-                ("Version" if each.body else "DeleteMarker", key, each.id) for key in keys for each in self._of(key)
-            ]
-        return [("Contents", key, "") for key in keys if self._current(key)]
+        """What a list of these keys has. One with the delimiter "/" has no prefix."""
+        entries = [("Contents", key, "") for key in keys if self._current(key)]
+        if listing.query == _VERSIONS.query:
+            versions = (each for key in keys for each in self._of(key))
+            entries = [("Version" if each.body else "DeleteMarker", each.key, each.id) for each in versions]
+        if listing.delimiter != "/":
+            return entries
+        grouped = (
+            ("CommonPrefixes", f"{key.split('/')[0]}/", "") if "/" in key else (name, key, version)
+            for name, key, version in entries
+        )
+        return list(dict.fromkeys(grouped))
 
     def _of(self, key: str) -> list[_Version]:
         return [version for version in self._versions if version.key == key]
@@ -154,5 +164,5 @@ def _entries_in(page: ElementTree.Element) -> list[Entry]:
     return [
         (element.tag.rpartition("}")[2], key, element.findtext("{*}VersionId", ""))
         for element in page
-        if (key := element.findtext("{*}Key"))
+        if (key := element.findtext("{*}Key") or element.findtext("{*}Prefix"))
     ]
