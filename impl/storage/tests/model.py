@@ -199,6 +199,10 @@ class Model(msgspec.Struct, frozen=True):
             "unshipped": waiting,
             "next unshipped": [waiting[place + 1 : place + 2] for place in range(len(waiting))],
             "imported": [self.imported.get(key) for key in IMPORTS],
+            "importing": [
+                sorted({(path, digest) for (path, *_), digest in self.imported.items() if digest == wanted})
+                for wanted in map(self.imported.get, IMPORTS)
+            ],
         }
         for page in PAGES:
             after, limit = page
