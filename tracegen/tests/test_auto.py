@@ -135,7 +135,7 @@ def test_given_mutants_are_caught_only_alone_and_not_by_a_run_that_the_honest_se
 
 
 def test_a_directory_stands_for_its_mutants_and_must_have_some(tmp_path: Path) -> None:
-    (tmp_path / "why.md").touch()
+    (tmp_path / "why.txt").touch()
     with pytest.raises(HarnessError, match="holds no mutant"):
         catalogue.files_at(tmp_path)
     (diff := tmp_path / "one.diff").touch()
