@@ -29,6 +29,7 @@ from impl.summary import summary_of
 
 PATHS: Final = ("/u/x", "a", "a.rec", "a.rec/b", "a/", "a/../b", "a/b", "b" * 300, "é%2F\n", "\U0001f600")
 IMPORTS: Final = (("a", "e/1", 1), ("1/a", "e", 1), ("a", "e/1", 2))
+DIGESTS: Final = ({"a"}, {"a", "b"})
 BALLOTS: Final = (Ballot(1, "n1"), Ballot(2, "n2"))
 PROMISES: Final = (Ballot(2, "n2"), Ballot(2**40, "n1"))
 _replace = msgspec.structs.replace
@@ -110,7 +111,7 @@ def answers(engine: Engine, view: View) -> Answers:
         "unshipped": waiting,
         "next unshipped": [view.unshipped((each.since_ms, each.path), 1) for each in waiting],
         "imported": [view.imported_part(*key) for key in IMPORTS],
-        "importing": [view.imported_among({view.imported_part(*key) or ""}) for key in IMPORTS],
+        "importing": [view.imported_among(digests) for digests in DIGESTS],
     }
     for page in PAGES:
         rows = view.page(*page, with_bodies=True) + view.page(*page, with_bodies=False)
@@ -200,8 +201,8 @@ class Model(msgspec.Struct, frozen=True):
             "next unshipped": [waiting[place + 1 : place + 2] for place in range(len(waiting))],
             "imported": [self.imported.get(key) for key in IMPORTS],
             "importing": [
-                sorted({(path, digest) for (path, *_), digest in self.imported.items() if digest == wanted})
-                for wanted in map(self.imported.get, IMPORTS)
+                sorted({(path, digest) for (path, *_), digest in self.imported.items() if digest in digests})
+                for digests in DIGESTS
             ],
         }
         for page in PAGES:
