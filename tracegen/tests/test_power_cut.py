@@ -51,6 +51,8 @@ def test_the_honest_server_loses_nothing_with_its_power(tmp_path: Path) -> None:
     assert not places.disks.exists() and not places.platters.exists()
 
 
-def test_a_server_that_does_not_sync_is_caught_by_its_trace(tmp_path: Path) -> None:
+def test_a_server_that_does_not_sync_is_caught(tmp_path: Path) -> None:
+    """Its trace shows forgotten promises, unless the node itself sees that its disk went back, and sets it aside."""
     _, checked = judged(RunPlaces(tmp_path / "run"), ["skip-fsync"])
-    assert checked.verdict.status == "refused" and checked.verdict.refused
+    assert checked.verdict.status == "refused"
+    assert checked.verdict.refused or any("gave up what its disk held" in each for each in checked.verdict.problems)

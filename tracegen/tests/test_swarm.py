@@ -1,6 +1,7 @@
 """`tracegen sim`: its findings, the runs that it keeps, its output and its exit codes."""
 
 import json
+import re
 import subprocess
 import sys
 import time
@@ -41,7 +42,7 @@ def test_a_mutant_that_some_seed_shows_is_a_success_and_its_runs_are_kept_whole(
     code, text, _ = invoke(*arguments)
     assert code == 0, text
     kept = sorted(keep.iterdir())
-    assert kept and f"FAILS, says the trace; kept in {kept[0]}" in text.replace("trace and the history", "trace")
+    assert kept and re.search(f"FAILS, says the trace[a-z ]*; kept in {re.escape(str(kept[0]))}", text)
     assert {"run.json", "scenario.toml", "history.ndjson", "traces"} <= {file.name for file in kept[0].iterdir()}
 
 
