@@ -72,3 +72,17 @@ def test_a_program_runs_with_the_changes_in_the_modules_that_it_imports(tmp_path
     assert output(("program/other.py", "2", "4; assert TWO == 2")) == "1 4 ['a']\n", "no assertion stops a mutant"
     (package / "other.py").write_text("from program import ONE\nassert ONE == 1\nTWO = 2\n")
     assert output(("program/__init__.py", "1", "3")) == "3 2 ['a']\n", "nor does one in another module"
+
+
+def test_no_mutant_uses_a_name_that_the_server_no_longer_has(tmp_path: Path) -> None:
+    """Such a mutant only crashes, and would count as caught."""
+    for name in catalogue.names():
+        changes = catalogue.find(name).change
+        for number, file in enumerate(catalogue.find(name).files):
+            own = [msgspec.to_builtins(change) for change in changes if change.file == file]
+            source = changed((catalogue.SOURCES / file).read_text(encoding="utf-8"), own)
+            (tmp_path / f"{name}-{number}.py").write_text(source, encoding="utf-8")
+    undefined_names = ["--isolated", "--no-cache", "--target-version=py311", "--select=F821", "--output-format=concise"]
+    command = [sys.executable, "-m", "ruff", "check", *undefined_names, str(tmp_path)]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
