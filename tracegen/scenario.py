@@ -22,7 +22,10 @@ from tracegen.reading import TableReader
 SCENARIOS: Final = Path(__file__).parent / "scenarios"
 APIS: Final = tuple(operations.KINDS_OF)
 VERSIONING: Final = ("off", "enabled", "suspended")
-DRILLS: Final = ("failure_detector", "object_lock", "lifecycle", "deliveries", "roles", "catalog", "archive")
+DRILLS: Final = (
+    *("failure_detector", "object_lock", "lifecycle", "deliveries", "roles", "catalog", "archive"),
+    *("logged_buckets", "repairs"),
+)
 NODES_MAX: Final = 16
 DISKS_MAX: Final = 4
 KEYS_MAX: Final = 1000  # one page of a listing can hold them all

@@ -6,7 +6,7 @@ from contextlib import AbstractAsyncContextManager, ExitStack, nullcontext
 from dataclasses import dataclass
 from functools import cached_property, partial
 from pathlib import Path
-from typing import Final, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 import structlog
 
@@ -33,6 +33,9 @@ from impl.storage.reserve import RealSpace, Reserve, Room, Space
 from impl.storage.store import RegisterStore
 from impl.trace import FileTrace, NoTrace, Tracer, complete
 
+if TYPE_CHECKING:
+    from impl.logtier.service import LogService
+
 AT_ONCE_S: Final = 0.1
 COMPARE_S: Final = 1.0
 """How long a starting node waits for others to report how far its disks had come. After `AT_ONCE_S` it also accepts
@@ -41,6 +44,7 @@ links from them. The nodes that it needs for a quorum answer sooner, or it could
 log = structlog.get_logger(__name__)
 Receive = Callable[[Uninitialised], AbstractAsyncContextManager[object]]
 OpenArchive = Callable[[ArchiveSettings, bool], Awaitable[Archive]]
+OpenLogTier = Callable[[Settings, str, ExitStack], Awaitable["LogService"]]
 
 
 class Release(Protocol):
@@ -53,8 +57,9 @@ class Doors:
     """The node's interfaces to the outside world: the real ones, unless a simulator passes its own.
 
     `lock` locks a data directory. `archive` opens the archive of the given settings; its flag says whether that archive
-    has answered before. `receive` is a context in which other nodes can reach an uninitialised node. `is_new` is the
-    caller's assurance that the disks were never used (birth.py).
+    has answered before. `log_tier` opens that of a node, and adds its locks to the stack. `receive` is a context in
+    which other nodes can reach an uninitialised node. `is_new` is the caller's assurance that the disks were never used
+    (birth.py).
     """
 
     def __init__(
@@ -66,6 +71,7 @@ class Doors:
         network: Network | None = None,
         lock: Callable[[Path], Release] = Lock,
         archive: OpenArchive | None = None,
+        log_tier: OpenLogTier | None = None,
         disk_at: Callable[[Path], Disk] | None = None,
         space_at: Callable[[Path], Space] = RealSpace,
         receive: Receive = nullcontext,
@@ -81,9 +87,16 @@ class Doors:
         self.network = network or RealNetwork()
         self.lock = lock
         self.archive = archive or self._open_archive
+        self.log_tier = log_tier or _open_log_tier
 
     async def _open_archive(self, settings: ArchiveSettings, was_there: bool) -> Archive:
         return await open_archive(settings, was_there, self.clock, self.random, self.disk)
+
+
+async def _open_log_tier(settings: Settings, node_id: str, locks: ExitStack) -> "LogService":
+    from impl.logtier.opening import open_service  # late: most nodes have no log
+
+    return await open_service(settings, node_id, locks)
 
 
 @dataclass(frozen=True)

@@ -4,6 +4,7 @@
 """
 
 from collections.abc import Callable, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
@@ -98,15 +99,7 @@ async def start_node(
     marking = _marking(common, serving, server)
     seeing_room = BackgroundTask("room", opened.room.look, every(common.clock, ROOM_EVERY_S), rests_first=True)
     await rejoiner.trace_loss()
-    kind = Node if settings.log.backend == "none" else LoggedNode
-    node = kind(common.topology, serving, tiering, status, common.tracer, clock=common.clock, random=doors.random)
-    logged = []
-    if isinstance(node, LoggedNode):
-        from impl.logtier.opening import open_service  # late: most nodes have no log
-
-        node.log = await open_service(settings, node_id, opened.locks)
-        node.log.shipper.time = node.quorum_time
-        logged.append(node.log)
+    node = await _node(common, serving, tiering, status, opened.locks)
     moves = _moves(common, serving, upkeep, striping, node)
     server.on_call = moves.calls.serve
     rejoiner.fetch_uploaded = partial(fetch_uploaded, common, serving, moves.calls)
@@ -141,9 +134,21 @@ async def start_node(
         background=BackgroundMetrics((*tasks, *of_archive, *moves.tasks, *striping.tasks)),
         locks=opened.locks,
     )
-    for service in logged:
-        running.run(service)
+    if isinstance(node, LoggedNode):
+        running.run(node.log)
     return running
+
+
+async def _node(common: Common, serving: Serving, tiering: Tiering | None, status: Status, locks: ExitStack) -> Node:
+    """What the APIs talk to; with a log tier if one is configured, which is not started yet."""
+    kind = Node if common.settings.log.backend == "none" else LoggedNode
+    node = kind(
+        common.topology, serving, tiering, status, common.tracer, clock=common.clock, random=common.doors.random
+    )
+    if isinstance(node, LoggedNode):
+        node.log = await common.doors.log_tier(common.settings, node.node_id, locks)
+        node.log.shipper.time = node.quorum_time
+    return node
 
 
 def _status(common: Common, room: Room, quorums: Quorums, epochs: Epochs, rejoiner: Rejoiner) -> Status:

@@ -232,6 +232,8 @@ class SimCluster:
 
         The digests of an encrypted one are not known here; but that of its plaintext must be on no disk.
         """
+        if self._settings.log.decides(target.removeprefix("/")):
+            return  # the log has it, and its drill looks there
         if is_encrypted:
             if any(disk.is_durable(hashlib.sha256(body).hexdigest()) for disk in self._disks.values()):
                 self._problems.append(f"the write of {target} is said to be encrypted, but a disk has its plaintext")

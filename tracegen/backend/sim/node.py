@@ -35,7 +35,7 @@ from impl.errors import AmberioError
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import configured
 from impl.node.life.birth import Uninitialised
-from impl.node.life.opening import Doors
+from impl.node.life.opening import Doors, OpenLogTier
 from impl.node.life.running import Running
 from impl.node.life.start import start_node
 from impl.server.lakehouse import Lakehouse
@@ -119,6 +119,8 @@ class SimNode:
         self.is_dark = False
         self.courier: Courier | None = None
         """With one, the node runs the jobs that carry out the rules of buckets."""
+        self.log_tier: OpenLogTier | None = None
+        """Opens its log tier, if its settings have one."""
         self.later_bodies = settings.bodies
         """The section `bodies` from its second start on."""
         self.on_removed: Callable[[str], None] = lambda file: None
@@ -268,6 +270,7 @@ class SimNode:
             network=network,
             lock=NoLock,
             archive=self._open_archive,
+            log_tier=self.log_tier,
             disk_at=self.disk.at,
             space_at=self._spaces.__getitem__,
             receive=self._receive,
@@ -345,7 +348,7 @@ class SimNode:
         body: bytes | None,
         transfer: Transfer = AT_ONCE,
     ) -> "asyncio.Future[Answered]":
-        """Start a request on this node, in its own context. The future is done when it is answered, or never can be."""
+        """Start a request on this node, in a context of its own. The future is done with its answer, or without."""
         now = self._now
         assert now is not None and now.running is not None
         self._request_ids += 1
@@ -354,7 +357,7 @@ class SimNode:
         if body is not None:
             request.body = now.context.run(transfer.send, body)
         serving = self._serve(now, now.running, self._request_ids, request, transfer)
-        now.serving[self._request_ids] = self._loop.create_task(serving, context=now.context)
+        now.serving[self._request_ids] = self._loop.create_task(serving, context=now.context.copy())
         return asked
 
     async def run(self, work: Coroutine[Any, Any, Result]) -> Result | None:

@@ -13,6 +13,8 @@ from impl.api.s3.jobs.courier import Body, Reply
 from impl.config.rules import RuleSettings, Target
 from impl.errors import TargetUnavailable
 from tracegen.backend.sim.archive_drill import ArchiveDrill
+from tracegen.backend.sim.log_tier.drill import LoggedBucketsDrill
+from tracegen.backend.sim.repairs_drill import RepairsDrill
 from tracegen.systems.amberio.drills.deliveries import STORE, WEBHOOK, DeliveriesDrill
 from tracegen.systems.amberio.drills.drill import DAY_S, Drill
 from tracegen.systems.amberio.drills.lifecycle import LifecycleDrill
@@ -25,6 +27,8 @@ DRILLS: Final[Mapping[str, type[Drill]]] = {
     "deliveries": DeliveriesDrill,
     "roles": RolesDrill,
     "archive": ArchiveDrill,
+    "logged_buckets": LoggedBucketsDrill,
+    "repairs": RepairsDrill,
 }
 _TARGETS: Final = (Target(WEBHOOK, "webhook", ("*",)), Target(STORE, "s3", ("*",)))
 SETTINGS: Final = {

@@ -32,11 +32,13 @@ from impl.config.settings import (
     TraceSettings,
 )
 from impl.errors import ConfigError
+from impl.logtier.settings import LogSettings
 from impl.protocol.placement import Site, place
 from tracegen import codes
 from tracegen.archive.shape import IMPORT_PAGE, ArchiveShape
 from tracegen.backend.sim import rules
 from tracegen.backend.sim.doors import CLUSTER_ID
+from tracegen.backend.sim.log_tier.drill import SETTINGS as LOG_SETTINGS
 from tracegen.backend.sim.small_limits import PIECE_BYTES, SMALL_SHARE
 from tracegen.errors import HarnessError
 from tracegen.scenario import ClusterShape
@@ -89,6 +91,7 @@ def settings_of(
         native=NativeSettings(anonymous=True),
         archive=_archive_settings(archive),
         init_scan=ScanSettings(archive.holds > 0, IMPORT_PAGE),
+        log=LOG_SETTINGS if shape.drill == "logged_buckets" else LogSettings(),
     )
 
 

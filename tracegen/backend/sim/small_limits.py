@@ -57,6 +57,7 @@ SMALL: Final[Mapping[str, Mapping[str, tuple[int, ...]]]] = {
         "ROUNDS_BLOCK": (2, 10),
         "BEHIND_BYTES_MAX": (4 * PIECE_BYTES,),
     },
+    "impl.node.local": {"SCAN_ROWS": _PAGE},
     "impl.node.moving.driver": {"ABSENT_S": (0,)},
     "impl.node.moving.inventory": {"PAGE": _PAGE, "HEADS_BYTES_MAX": (400,)},
     "impl.node.moving.mover": {"PAGE": _PAGE},

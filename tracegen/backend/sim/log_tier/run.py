@@ -115,7 +115,7 @@ class _Run:
         while not self._world.settings.releases and await self._goes_on(self._chance.random()):
             applied = max(service.tier.hot.state.applied for _, service in self._world.nodes.values())
             await self._world.release(max(0, applied - self._chance.randrange(5)))
-            self._truth.check_marks(await self._world.marks())
+            self._truth.check_marks(await self._world.shared.marks())
 
     async def _client(self) -> None:
         works: dict[str, Work] = {
@@ -140,7 +140,7 @@ class _Run:
             async with asyncio.timeout(patience_s):
                 await work(service)
 
-        task = self._world.outside(attempt(), owner)
+        task = self._world.shared.outside(attempt(), owner)
         ended = asyncio.Event()
         task.add_done_callback(lambda _: ended.set())
         with contextlib.suppress(TimeoutError):
@@ -159,7 +159,7 @@ class _Run:
         await world.release(truth.last)
         for _ in range(int(RECOVERY_S)):
             await asyncio.sleep(1.0)
-            if (marks := await world.marks()).trimmed == marks.last:
+            if (marks := await world.shared.marks()).trimmed == marks.last:
                 break
         truth.require(marks.trimmed == marks.last, f"the lag does not end: {marks}")
         for write_id in self._failed:

@@ -1,92 +1,29 @@
 """Three nodes, a log behind an unreliable network, an archive, and the faults of them all."""
 
 import asyncio
-import contextvars
 import random
 from collections import Counter
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from typing import Any, Final, TypeVar
+from collections.abc import Callable
+from typing import Final
 
 from impl.archive.remote import RemoteArchive
 from impl.archive.retries import Limits
-from impl.errors import LogUnavailable, OutcomeUnknown
 from impl.logtier.cold import manifest as manifests
-from impl.logtier.log.face import Fetched, Marks, Proposal
-from impl.logtier.log.file import Contents, FileLog
 from impl.logtier.service import LogService
 from impl.logtier.settings import LogSettings, WalSettings
 from impl.logtier.tier import Sizes, Surroundings
 from impl.logtier.trace import Trace
 from tracegen.backend.sim.archive import Faults, SimBucket
 from tracegen.backend.sim.doors import SimClock, SimRandom
+from tracegen.backend.sim.log_tier.shared_log import Link, SharedLog
 from tracegen.backend.sim.log_tier.truth import Truth
-from tracegen.backend.sim.loop import OWNER, Owner, SimLoop
+from tracegen.backend.sim.loop import Owner, SimLoop
 from tracegen.crash.memory_files import MemoryFiles
 
 NODES: Final = ("n1", "n2", "n3")
 RETENTION_S: Final = 14.0
 """Longer than any write can take here, as the tier requires."""
 HOLD_S_MAX: Final = 4.0
-Answer = TypeVar("Answer")
-
-
-class _Link:
-    """A node's way to the log. A request outlives its sender, and may arrive after that has given up."""
-
-    def __init__(self, world: "World", name: str) -> None:
-        self._world = world
-        self._name = name
-
-    async def append(self, proposals: Sequence[Proposal], bytes_max: int) -> list[int]:
-        async def call(log: FileLog) -> list[int]:
-            seqs = await log.append(proposals, bytes_max)
-            for seq, proposal in zip(seqs, proposals, strict=True):
-                self._world.truth.appended(seq, proposal.payload)
-            return seqs
-
-        return await self._ask(call)
-
-    async def fetch(self, after: int, bytes_max: int) -> Fetched:
-        return await self._ask(lambda log: log.fetch(after, min(bytes_max, 3000)))
-
-    async def wait(self, after: int, timeout_s: float) -> None:
-        await self._ask(lambda log: log.wait(after, timeout_s))
-
-    async def elect(self, candidate: str, lease_s: float) -> int:
-        return await self._ask(lambda log: log.elect(candidate, lease_s))
-
-    async def release(self, seq: int) -> Marks:
-        return await self._ask(lambda log: log.release(seq))
-
-    async def trim(self, seq: int) -> Marks:
-        marks = await self._ask(lambda log: log.trim(seq))
-        self._world.truth.check_marks(await self._world.marks())
-        return marks
-
-    async def seed(self, seq: int, token: int, term: int) -> bool:
-        return await self._ask(lambda log: log.seed(seq, token, term))
-
-    async def close(self) -> None:
-        return None
-
-    async def _ask(self, call: Callable[[FileLog], Awaitable[Answer]]) -> Answer:
-        world, chance = self._world, self._world.chance
-
-        async def travel() -> Answer:
-            await asyncio.sleep(chance.uniform(0, 3) if is_lost else 0.05 * chance.random() ** 4)
-            return await call(world.log)
-
-        if self._name in world.cut_off:
-            await asyncio.sleep(0.1)
-            raise LogUnavailable("the log cannot be reached")
-        is_lost = chance.random() < world.loss
-        arrived = world.outside(travel())
-        if is_lost:
-            await asyncio.sleep(chance.random())
-            raise OutcomeUnknown("the log did not answer")
-        answer = await asyncio.shield(arrived)
-        await asyncio.sleep(0.05 * chance.random() ** 4)
-        return answer
 
 
 class World:
@@ -98,15 +35,13 @@ class World:
         self.truth = Truth()
         self.events: list[bytes] = []
         self.counts: Counter[str] = Counter()
-        self.cut_off: set[str] = set()
-        self.loss = 0.0
         self.nodes: dict[str, tuple[Owner, LogService]] = {}
         self.owners: list[Owner] = []
         self.bucket = SimBucket(loop, chance, NODES)
         self.bucket.on_change = self._check_archive
         self._clock = SimClock(loop)
-        self._log_files = MemoryFiles()
-        self.log = FileLog(self._log_files, self._clock, 5000)
+        self.shared = shared = SharedLog(loop, chance)
+        shared.on_append, shared.on_trim = self.truth.appended, self.truth.check_marks
         self._disks = {name: MemoryFiles() for name in NODES}
         pick = chance.choice
         self.settings = LogSettings(
@@ -129,23 +64,12 @@ class World:
         self._sizes = Sizes(1024, 2, pick((300, 4000)), pick((0, 10**5)), pick((1000, 10**5)), part_bytes=400)
         loop.latency = lambda owner: 0.0 if owner is None else 0.02 * chance.random() ** 6
 
-    def outside(self, work: Coroutine[Any, Any, Answer], owner: Owner | None = None) -> "asyncio.Task[Answer]":
-        """Run this as a part of no node, or of another."""
-        context = contextvars.Context()
-        context.run(OWNER.set, owner)
-        task = self.loop.create_task(work, context=context)
-        task.add_done_callback(lambda done: done.cancelled() or done.exception())
-        return task
-
-    async def marks(self) -> Marks:
-        return (await self.outside(self.log.fetch(0, 0))).marks
-
     def start(self, name: str) -> None:
         archive = RemoteArchive(
             self.bucket.access(name), Limits(attempt_s=2, pause_max_s=2), self._clock, self._random()
         )
         around = Surroundings(
-            _Link(self, name),
+            Link(self.shared, name),
             archive,
             "",
             self._disks[name],
@@ -162,7 +86,7 @@ class World:
             for task in service.tasks:
                 task.start()
 
-        self.outside(begin(), owner)
+        self.shared.outside(begin(), owner)
 
     def stop(self, name: str, *, erase: bool = False) -> None:
         owner, service = self.nodes.pop(name)
@@ -177,7 +101,7 @@ class World:
     async def release(self, seq: int) -> None:
         """Raise the LWM as an orchestrator would, to an entry that a node has applied."""
         Trace(self.events.append, NODES[0]).emit("Release", seq=seq)
-        await self.outside(self.log.release(seq))
+        await self.shared.outside(self.shared.log.release(seq))
 
     # -- faults of nodes, one at a time
 
@@ -218,7 +142,7 @@ class World:
         seq = min(service.tier.hot.state.applied for _, service in self.nodes.values())
         self.truth.trimmed_by_hand = max(seq, self.truth.trimmed_by_hand)
         await self.release(seq)
-        await self.outside(self.log.trim(seq))
+        await self.shared.outside(self.shared.log.trim(seq))
         self.start(name)
         self.bucket.cut_off = set(NODES) - {name}
         await self._hold()
@@ -229,20 +153,17 @@ class World:
     # -- faults of the log and the archive
 
     async def log_partitioned(self, name: str) -> None:
-        self.cut_off = set(self.chance.choice(((name,), NODES)))
+        self.shared.cut_off = set(self.chance.choice(((name,), NODES)))
         await self._hold()
-        self.cut_off = set()
+        self.shared.cut_off = set()
 
     async def log_loses_answers(self, name: str) -> None:
-        self.loss = 0.3
+        self.shared.loss = 0.3
         await self._hold()
-        self.loss = 0.0
+        self.shared.loss = 0.0
 
     async def log_restarted(self, name: str) -> None:
-        """With a power cut. Calls that are under way find no files, as its thread does one thing at a time."""
-        old, self._log_files = self._log_files, self._log_files.after_power_cut(self.chance)
-        self.log, old.is_full = FileLog(self._log_files, self._clock, 5000), True
-        self.truth.require(Contents(self._log_files, 5000).marks.last >= self.truth.last, "the log has lost entries")
+        self.truth.require(self.shared.cut_power() >= self.truth.last, "the log has lost entries")
 
     async def archive_down(self, name: str) -> None:
         await self._archive(Faults(outage=self.chance.choice(("refuses", "silent"))))
