@@ -1,21 +1,19 @@
 """Starts the real store on what a crash has left, and checks that everything acknowledged is there."""
 
 import asyncio
-from collections.abc import AsyncIterator, Mapping
-from contextlib import suppress
-from functools import partial
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 import apsw
 
-from impl.archive.face import Archive, Fetched
 from impl.cluster.registry.file import DirectoryFile
-from impl.errors import AmberioError, ArchiveChanged, NeverWritten, NotInArchive
+from impl.errors import AmberioError, NeverWritten
 from impl.model import Register, slot_of
 from impl.storage.layout import Layout
 from impl.storage.sqlite import migrate
+from tracegen.crash.archive import faults_after_crash
 from tracegen.crash.witness import Owed, Witness
-from tracegen.crash.workload import CONFIGURATION, FORGOTTEN, PATHS, Store, open_archive
+from tracegen.crash.workload import ARCHIVE, CONFIGURATION, FORGOTTEN, PATHS, Store
 
 
 async def faults(directory: Path, engine: str, witness: Witness, owed: Owed) -> list[str]:
@@ -31,7 +29,9 @@ async def faults(directory: Path, engine: str, witness: Witness, owed: Owed) -> 
         return [f"the store does not open: {error}"]
     try:
         found = [fault async for fault in _faults(store, witness, owed)]
-        return found + [fault async for fault in _faults_of_archive(directory, witness, owed)]
+        if witness.archived:
+            found += [fault async for fault in faults_after_crash(directory.with_name(ARCHIVE), witness, owed)]
+        return found
     except AmberioError as error:
         return [f"the store does not answer: {error}"]
     finally:
@@ -65,56 +65,6 @@ async def _faults(store: Store, witness: Witness, owed: Owed) -> AsyncIterator[s
             yield f"a part is there in name only: {found}"
         elif found not in (None, witness.parts[part]):
             yield f"part {part[1][:8]} is served with other bytes"
-
-
-async def _faults_of_archive(directory: Path, witness: Witness, owed: Owed) -> AsyncIterator[str]:
-    if not witness.archived:
-        return
-    archive = await open_archive(directory)
-    held: dict[str, bytes] = {}
-    try:
-        for key, bodies in witness.archived.items():
-            found: bytes | None
-            try:
-                found = held[key] = await _body(await archive.get(key))
-            except NotInArchive:
-                found = None
-            except AmberioError as error:
-                yield f"the archive does not return {key!r}: {error}"
-                continue
-            if found not in bodies[owed.writes.get(key, 0) :]:
-                yield f"the archive has {'nothing' if found is None else 'an older body'} at {key!r}"
-        async for fault in _contradictions(archive, held):
-            yield fault
-    finally:
-        await archive.close()
-
-
-async def _contradictions(archive: Archive, held: Mapping[str, bytes]) -> AsyncIterator[str]:
-    """Lists, ranges and conditions must agree with the objects that the archive returns."""
-    for prefix in ("", *held):
-        pages = [await archive.list(prefix, None, 1)]
-        while pages[-1].next_token is not None and len(pages) <= len(held):
-            pages.append(await archive.list(prefix, pages[-1].next_token, 1))
-        listed = [(each.key, each.size_bytes) for page in pages for each in page.objects]
-        if listed != [(key, len(body)) for key, body in sorted(held.items()) if key.startswith(prefix)]:
-            yield f"the archive holds {sorted(held)}, and lists {listed} for the prefix {prefix!r}"
-    for key, body in held.items():
-        if await _body(await archive.get(key, 1, len(body) - 1)) != body[1:-1]:
-            yield f"the archive returns a wrong range of {key!r}"
-        for request in (
-            partial(archive.get, key, if_match="another"),
-            partial(archive.put, key, b"", if_match="another"),
-            partial(archive.put, key, b"", if_absent=True),
-            partial(archive.delete, key, if_match="another"),
-        ):
-            with suppress(ArchiveChanged):
-                await request()
-                yield f"the archive ignores the condition of a {request.func.__name__} of {key!r}"
-
-
-async def _body(fetched: Fetched) -> bytes:
-    return b"".join([chunk async for chunk in fetched.chunks])
 
 
 async def _part(store: Store, slot: int, digest: str) -> bytes | AmberioError | None:

@@ -30,7 +30,7 @@ def crash_command(
         str | None, typer.Option(help="Only this storage engine, or log-tier.", show_default="each that is durable")
     ] = None,
     rot: Annotated[
-        bool, typer.Option("--rot", help="Damage pages of a large database instead; needs no FUSE.")
+        bool, typer.Option("--rot", help="Damage pages of a large database, and an archive, instead; needs no FUSE.")
     ] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object and nothing else.")] = False,
 ) -> None:

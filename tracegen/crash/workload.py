@@ -14,10 +14,8 @@ from typing import Final
 
 import apsw
 
-from impl.archive.directory import open_directory
-from impl.archive.face import Archive
 from impl.cluster.registry.file import DirectoryFile
-from impl.doors import RealClock, RealDisk, RealRandom, make_directory_durably
+from impl.doors import RealDisk
 from impl.errors import AmberioError
 from impl.model import NO_BALLOT, VIRGIN, Applied, Ballot, Head, PartRef, Register, slot_of
 from impl.protocol.acceptor import Step, on_accept, on_prepare
@@ -32,6 +30,7 @@ from impl.storage.steps import Decide
 from impl.storage.store import RegisterStore
 from impl.storage.uses import Part
 from impl.trace import NoTrace
+from tracegen.crash.archive import write_some
 from tracegen.crash.witness import Witness
 
 PATHS: Final = ("a", "a/b", "bucket/key", "z")
@@ -42,8 +41,6 @@ LOG_PAGES_MAX: Final = 10
 CACHE_BYTES: Final = 1 << 20
 NEVER: Final = 1 << 30
 ARCHIVE: Final = "archive"
-KEYS: Final = ("one", "one/two", "one-two")
-WRITES: Final = 3
 CONFIGURATION: Final = b"what the nodes of a cluster have agreed on"
 
 
@@ -74,13 +71,6 @@ class Store:
         await self.parts.close()
         await self.registers.close()
         self._lock.release()
-
-
-async def open_archive(directory: Path) -> Archive:
-    """Open the archive beside a data directory, which is created if it is missing."""
-    root = directory.with_name(ARCHIVE)
-    make_directory_durably(root)
-    return await open_directory(root, RealClock(), RealRandom())
 
 
 class Workload:
@@ -194,15 +184,7 @@ class Workload:
             await self._store.parts.discard(*part)
 
     async def _archive(self) -> None:
-        """Objects are written, replaced and deleted in the archive."""
-        archive = await open_archive(self._directory)
-        for _ in range(WRITES):
-            key = self._chance.choice(KEYS)
-            body = None if self._chance.random() < 0.3 else self._chance.randbytes(100)
-            acknowledge = self._witness.asks_archive(key, body)
-            await (archive.delete(key) if body is None else archive.put(key, body))
-            acknowledge()
-        await archive.close()
+        await write_some(self._directory.with_name(ARCHIVE), self._witness, self._chance)
 
     async def _reserve(self) -> None:
         last = await self._store.registers.reserve_rounds(10) + 9

@@ -88,6 +88,15 @@ def find(name: str) -> Mutant:
         raise HarnessError(f"{file} is no mutant that can be used: {error}") from error
 
 
+def write_mutant(changes: Sequence[Change], file: Path) -> None:
+    """Write a file that `find` reads. A JSON string is also one in TOML."""
+    lines = []
+    for change in changes:
+        fields = msgspec.structs.asdict(change).items()
+        lines += ["[[change]]\n", *(f"{key} = {msgspec.json.encode(value).decode()}\n" for key, value in fields)]
+    file.write_text("".join(lines), encoding="utf-8")
+
+
 def files_at(place: Path) -> list[Path]:
     """This file, or the mutants in this directory. Raises HarnessError if a directory has none."""
     if not place.is_dir():

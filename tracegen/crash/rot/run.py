@@ -10,6 +10,7 @@ import msgspec
 
 from impl.storage.layout import DATABASE
 from tracegen.backend.sim.logs import quiet_logs
+from tracegen.crash.archive import faults_after_damage
 from tracegen.crash.rot.check import fault
 from tracegen.crash.rot.contents import fill
 from tracegen.crash.rot.damage import damages
@@ -54,4 +55,5 @@ async def _try(directory: Path, seed: int, is_first_enough: bool) -> Outcome:
             if is_first_enough:
                 break
         shutil.rmtree(copy)
+    tested.faults += [says async for says in faults_after_damage(directory / "archive", chance)]
     return tested

@@ -1,4 +1,4 @@
-"""The runs in which generated mutants are tried, each in a process of its own: simulations and crash tests.
+"""The runs in which generated mutants are tried, each in its own process: simulations, crash tests, real nodes.
 
 Starting Python costs more than a short simulation. So each thread keeps a process that has imported the libraries but
 not the server, and forks it for every run.
@@ -22,15 +22,16 @@ from typing import Final
 import msgspec
 
 from tracegen import scenario as scenarios
-from tracegen.backend.choice import can_do
+from tracegen.backend.choice import can_do, carry_out_on
 from tracegen.backend.spawning import die_with_parent
 from tracegen.errors import HarnessError
 from tracegen.mutants.auto import probes
-from tracegen.mutants.catalogue import SOURCES, Change
+from tracegen.mutants.catalogue import SOURCES, Change, write_mutant
 from tracegen.mutants.start import compiled, install
 from tracegen.places import RunPlaces
 from tracegen.swarm import draw_changes, draw_codes, log_tier_command
 from tracegen.swarm.child import Child
+from tracegen.systems.amberio.watch.findings import look
 
 SEEDS: Final = (*range(1, 49), *draw_changes.BRIEF_SEEDS[:12], *draw_codes.SEEDS[:4])
 CRASH: Final = "crash"
@@ -42,6 +43,11 @@ _CRASHED: Final = {CRASH: "sqlite", FILES_CRASH: "files", LOG_CRASH: "log-tier",
 """The engine of each crash test."""
 LOG_TIER: Final = "the log tier"
 LOG_TIER_SEEDS: Final = range(1, 7)
+ON_REAL_NODES: Final = (
+    *("archive-large-objects", "archive-lost-answers", "archive-refuses-keys", "archive-taken-over"),
+    "full-disk",
+)
+"""Scenarios that also run on processes, for what the simulator replaces: the client of S3, and the real doors."""
 HUNG: Final = "the run does not end"
 WALL_S_MAX: Final = 300
 """For a mutant that waits for ever on a real thread, and so uses no processor time."""
@@ -57,9 +63,10 @@ class Attempt(msgspec.Struct, frozen=True):
 
     seed: int
     scenario: str = ""
+    is_real: bool = False
 
     def __str__(self) -> str:
-        return f"seed {self.seed}" + (f" of {self.scenario}" if self.scenario else "")
+        return f"seed {self.seed}{self.scenario and f' of {self.scenario}'}{' on real nodes' if self.is_real else ''}"
 
 
 class Run(msgspec.Struct, frozen=True):
@@ -72,13 +79,14 @@ class Run(msgspec.Struct, frozen=True):
 
 
 def all_attempts() -> list[Attempt]:
-    """The first seeds of each range of the swarm and of the log tier, each scenario of the simulator, crash tests."""
+    """The first seeds of each range of the swarm and of the log tier, the scenarios, and the crash tests."""
     shipped = [each for each in map(scenarios.find, scenarios.names()) if can_do("sim", each)]
     return [
         *(Attempt(seed) for seed in SEEDS),
         *(Attempt(each.seed, each.name) for each in shipped if each.group != "mutants"),
         *(Attempt(seed, LOG_TIER) for seed in LOG_TIER_SEEDS),
         *(Attempt(1, name) for name in (*_CRASHED, ROT)),
+        *(Attempt(1, name, is_real=True) for name in ON_REAL_NODES),
     ]
 
 
@@ -136,11 +144,22 @@ def _run_here(attempt: Attempt, changes: Sequence[Change], cpu_s_max: float, kee
     signal.setitimer(signal.ITIMER_REAL, WALL_S_MAX)
     install([msgspec.to_builtins(change) for change in changes])
     try:
-        findings = _findings(attempt, keep)
+        findings = _on_real_nodes(attempt, changes, keep) if attempt.is_real else _findings(attempt, keep)
     except Exception as error:  # such as a server that cannot be imported
         findings = [repr(error)]
     finding = findings[0].strip().splitlines()[-1] if findings else ""
-    pipe.send_bytes(msgspec.msgpack.encode(Run(attempt, finding, round(time.process_time(), 2), dict(+probes.hits))))
+    cpu_s = time.process_time() + (os.times().children_user if attempt.is_real else 0.0)
+    pipe.send_bytes(msgspec.msgpack.encode(Run(attempt, finding, round(cpu_s, 2), dict(+probes.hits))))
+
+
+def _on_real_nodes(attempt: Attempt, changes: Sequence[Change], keep: Path) -> Sequence[str]:
+    file, places = keep / "mutant.toml", RunPlaces(keep / "run")
+    write_mutant(changes, file)
+    os.environ[probes.REPORTS] = str(keep)
+    scenario, mutants = scenarios.find(attempt.scenario), [str(file)] if changes else []
+    report = asyncio.run(carry_out_on("process", scenario, attempt.seed, places, mutants=mutants))
+    probes.hits.update(probes.reported(keep))
+    return [f"{finding.by}: {finding.text}" for finding in look(places, report).found]
 
 
 def _findings(attempt: Attempt, keep: Path) -> Sequence[str]:

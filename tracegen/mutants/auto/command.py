@@ -8,7 +8,6 @@ from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar, get_args
 
-import msgspec
 from rich.table import Table
 
 from checker.terminal import Terminal, echo_json
@@ -17,7 +16,7 @@ from tracegen.errors import HarnessError
 from tracegen.mutants.auto.attempts import all_attempts, run
 from tracegen.mutants.auto.operators import Made, mutants_of
 from tracegen.mutants.auto.trying import Result, Trials, Tried
-from tracegen.mutants.catalogue import SOURCES
+from tracegen.mutants.catalogue import SOURCES, write_mutant
 from tracegen.progress import Progress
 
 ROOMS: Final = ("impl/protocol", "impl/node", "impl/storage", "impl/archive")
@@ -77,11 +76,8 @@ def each_of(what: str, work: Callable[[Item], None], items: Sequence[Item], jobs
 
 
 def _patch(made: Made, runs: Path) -> Path:
-    """Write a mutant's file, for `--patch` and `--mutant`. A JSON string is also one in TOML."""
-    fields = msgspec.structs.asdict(made.change)
-    lines = [f"{key} = {msgspec.json.encode(value).decode()}\n" for key, value in fields.items()]
-    file = runs / f"{made.name}.toml"
-    file.write_text("".join(["[[change]]\n", *lines]), encoding="utf-8")
+    """Write a mutant's file, for `--patch` and `--mutant`."""
+    write_mutant([made.change], file := runs / f"{made.name}.toml")
     return file
 
 

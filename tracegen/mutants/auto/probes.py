@@ -6,9 +6,14 @@ States, 2014). A probe may count too much, but never too little.
 """
 
 import ast
+import json
 import operator
+import os
+import threading
+import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping
+from pathlib import Path
 from typing import Final, Literal, NamedTuple, TypeVar
 
 Value = TypeVar("Value")
@@ -18,6 +23,9 @@ When = Literal["executed", "evaluated", "equal", "decides"]
 decides its result."""
 
 ORDERINGS: Final[Mapping[type[ast.cmpop], str]] = {ast.Lt: "lt", ast.LtE: "le", ast.Gt: "gt", ast.GtE: "ge"}
+REPORTS: Final = "AMBERIO_PROBES"
+"""A process that has this variable writes its hits into a file of the directory that it names, every REPORT_EVERY_S."""
+REPORT_EVERY_S: Final = 0.3
 _MAY_HAVE_EFFECTS: Final = (ast.Call, ast.Await, ast.NamedExpr, ast.Yield)
 _ALIAS: Final = "_probes"
 
@@ -91,6 +99,23 @@ class _Inserter(ast.NodeTransformer):
 
 def _call(function: Callable[..., object], name: str, *arguments: ast.expr) -> ast.expr:
     return ast.Call(ast.Attribute(ast.Name(_ALIAS), function.__name__), [ast.Constant(name), *arguments], [])
+
+
+def reported(directory: Path) -> Counter[str]:
+    """The hits of all processes that have reported there."""
+    return sum((Counter(json.loads(file.read_bytes())) for file in directory.glob("*.json")), Counter[str]())
+
+
+def _keep_reporting(file: Path) -> None:
+    """A node may be killed at any time."""
+    while True:
+        time.sleep(REPORT_EVERY_S)
+        file.write_text(json.dumps(dict(hits)), encoding="utf-8")
+        file.rename(file.with_suffix(".json"))
+
+
+if REPORTS in os.environ:
+    threading.Thread(target=_keep_reporting, args=(Path(os.environ[REPORTS], str(os.getpid())),), daemon=True).start()
 
 
 # -- called by modules that have probes
