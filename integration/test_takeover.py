@@ -164,11 +164,14 @@ def test_the_import_waits_at_a_key_that_it_may_not_read_and_says_so(moto: Moto) 
         moto.trouble = lambda environ: "refuse" if environ["REQUEST_METHOD"] == "HEAD" else None
         importer = importer_of(cluster, Tier(of.archive, settings), 7)
         importer.start(is_bucket)
-        await asyncio.to_thread(wait_until, lambda: importer.trouble is not None)
-        assert "photos/private" in str(importer.trouble) and not importer.progress.is_done
-        moto.trouble = before
-        await asyncio.to_thread(wait_until, lambda: importer.progress.is_done and importer.trouble is None)
-        await importer.close()
+        try:
+            await asyncio.to_thread(wait_until, lambda: importer.trouble is not None)
+            assert "photos/private" in str(importer.trouble) and not importer.progress.is_done
+            moto.trouble = before
+            await asyncio.to_thread(wait_until, lambda: importer.progress.is_done and importer.trouble is None)
+        finally:
+            moto.trouble = before
+            await importer.close()
         assert "photos/private" in cluster.heads
 
     before = moto.trouble
