@@ -3,6 +3,7 @@
 import random
 import re
 import shutil
+import subprocess
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -17,8 +18,11 @@ class Importing(Nodes):
     """A cluster whose archive is a directory beside it."""
 
     archive: dict[str, object] = field(default_factory=dict)
+    has_archive: bool = True
 
     def sections(self) -> dict[str, object]:
+        if not self.has_archive:
+            return {}
         directory = self.root.parent / "archive"
         directory.mkdir(exist_ok=True)
         archive = {"archive_type": "directory", "directory": {"path": str(directory)}, **self.archive}
@@ -86,6 +90,19 @@ def test_a_node_that_lost_its_disk_makes_no_new_archive_where_the_old_one_is_not
         (tmp_path / "archive").mkdir()
         nodes.start("n3")
         assert list((tmp_path / "archive").iterdir()) == []
+
+
+def test_a_node_that_may_have_evicted_does_not_start_without_its_archive_until_told_to(tmp_path: Path) -> None:
+    with running(nodes := Importing(tmp_path / "nodes", 1, archive={"evict_above_bytes": 1})):
+        assert nodes.put("n1", "bucket/key", b"small").status == 201
+        nodes.stop("n1")
+        nodes.has_archive = False
+        refused = subprocess.run(nodes.command("n1"), capture_output=True, text=True, timeout=60)
+        marker = nodes.disk("n1") / "needs-archive"
+        assert refused.returncode == 2 and f"remove {marker}" in refused.stderr
+        marker.unlink()
+        nodes.start("n1")
+        assert nodes.get("n1", "bucket/key").body == b"small"
 
 
 def test_what_only_an_earlier_archive_has_is_not_evicted(tmp_path: Path) -> None:

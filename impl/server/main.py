@@ -31,8 +31,8 @@ from impl.node.archiving.importer import no_bucket
 from impl.node.life.opening import Doors
 from impl.node.life.running import Running
 from impl.node.life.start import start_node
+from impl.server import archive_marker, peer_listener
 from impl.server import logging as logs
-from impl.server import peer_listener
 from impl.server.listening import open_further_ports, open_ports
 from impl.server.process import NodeProcess
 from impl.server.receiving import receive
@@ -77,12 +77,14 @@ async def serve(start: Start, direct: bool = True, may_migrate: bool = True, gre
         certificate = Certificate(tls_context(settings))
         reloads.register("TLS certificate", tls_context, certificate.replace, covers=("tls",))
     doors = Doors(receive=partial(receive, settings, me, start.shared), network=peer_listener.network(settings))
+    archive_marker.check(settings, me)
     starting = start_node(settings, cluster, me.node_id, log, doors, may_migrate)
     node = await _unless(stop.leave, _with_remedy(starting, me, log))
     if node is None:
         return 0
     async with AsyncExitStack() as closing:
         closing.push_async_callback(node.close)
+        archive_marker.keep(settings, me)
         services = Services(node, keys.ring, NodeProcess(start.shared.configuration, reloads, stop), reloads)
         closing.push_async_callback(services.close)
         await services.block.listen()

@@ -11,6 +11,7 @@ incarnation       all that the engine `memory` keeps here (memory.py)
 slots/<slot>/parts/<digest>       the parts of bodies (parts.py)
 slots/<slot>/shards/<name>        the shards of stripes (shards.py)
 striping          says that this node has had stripes, so it looks after them even without a rule (impl/node/striping)
+needs-archive     says that some bodies may be in the archive only (impl/server/archive_marker.py)
 rotten/<digest>   parts that no longer matched their digest, kept for diagnosis
 """
 
@@ -28,6 +29,7 @@ from impl.host.private_files import close_to_everybody
 DATABASE: Final = "registers.db"
 LOCK: Final = "lock"
 STRIPING: Final = "striping"
+NEEDS_ARCHIVE: Final = "needs-archive"
 
 
 def replacement(*directories: Path) -> str:
