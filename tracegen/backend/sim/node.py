@@ -289,6 +289,8 @@ class SimNode:
 
     async def _open_archive(self, settings: ArchiveSettings, was_there: bool) -> Archive:
         assert self._bucket is not None, f"{self.name} asks for an archive that the scenario does not have"
+        if not was_there and (self.disk.is_replaced or self._settings.node(self.name).is_added):
+            self.violations[f"{self.name} came later, and would take an unmounted directory for a new archive"] = None
         return RemoteArchive(self._bucket, self._archive_limits, self.clock, self._random)
 
     async def _stop(self, now: _Incarnation, running: Running) -> None:
