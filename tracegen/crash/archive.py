@@ -16,7 +16,7 @@ from impl.doors import RealClock, RealRandom, make_directory_durably
 from impl.errors import AmberioError, ArchiveChanged, ArchiveCorrupted, ArchiveUnavailable, NotInArchive
 from tracegen.crash.witness import Owed, Witness
 
-KEYS: Final = ("one", "one/two", "one-two", "x" * 64 + "/y", "x" * 64 + "-", "x" * 64 + "0")
+KEYS: Final = ("one", "one/two/three", "one-two", "x" * 64 + "/y", "x" * 64 + "-", "x" * 64 + "0")
 """The last three share a name that is too long for one directory, and sort on both sides of the slash."""
 LIMITS: Final = Limits(part_bytes=100, attempts_max=1)
 SIZES: Final = (3, 100, 150)

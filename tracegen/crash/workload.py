@@ -13,6 +13,7 @@ from random import Random
 from typing import Final
 
 import apsw
+import msgspec
 
 from impl.cluster.registry.file import DirectoryFile
 from impl.doors import RealDisk
@@ -25,7 +26,7 @@ from impl.storage.layout import Layout, Lock
 from impl.storage.memory import Budget
 from impl.storage.parts import PartStore
 from impl.storage.sqlite import migrate
-from impl.storage.sqlite.rows import row_of
+from impl.storage.sqlite.rows import LONG_HEAD_BYTES, row_of
 from impl.storage.steps import Decide
 from impl.storage.store import RegisterStore
 from impl.storage.uses import Part
@@ -233,9 +234,11 @@ def make_old(directory: Path, witness: Witness) -> None:
         for number, path in enumerate(PATHS, start=1):
             body = bytes([number]) * SIZES[number % len(SIZES)]
             ballot = Ballot(number, "n1")
-            register = Register(ballot, ballot, Head(number, False, "e", len(body), "text/plain", 0, body, (), ()))
+            content_type = "text/plain".ljust(LONG_HEAD_BYTES if number == 1 else 0, "n")
+            fields = (number, False, "e", len(body), content_type, 0)  # and three more, which was all that heads had
+            register = Register(ballot, ballot, Head(*fields, body, (), ()))
             witness.answered(path, witness.asks(path, register))
             row = row_of(path, slot_of(path), register)
-            witness.old_rows.append((*row[:6], *row[-2:]))
+            witness.old_rows.append((*row[:6], msgspec.msgpack.encode((*fields, None, (), ())), body))
         connection.executemany("INSERT INTO registers VALUES (?, ?, ?, ?, ?, ?, ?, ?)", witness.old_rows)
     connection.close()
