@@ -6,7 +6,7 @@ early (`judge.py`).
 
 import asyncio
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Final
 from urllib.parse import quote
 
@@ -59,7 +59,7 @@ async def audit(shared: Shared, scenario: Scenario, operations: Sequence[Operati
         return []
     shape = scenario.archive
     try:
-        problems = await _settle(shared, archive, scenario)
+        problems = await _settle(shared, archive, scenario, {each.path for each in operations if each.kind == "tag"})
     except _NoAnswer as error:
         problems = [f"the archive cannot be audited: {error}"]
     zero_s = asyncio.get_running_loop().time() - shared.recorder.clock.now_us() / 1e6
@@ -70,7 +70,7 @@ async def audit(shared: Shared, scenario: Scenario, operations: Sequence[Operati
     return problems
 
 
-async def _settle(shared: Shared, archive: ArchiveBehind, scenario: Scenario) -> list[str]:
+async def _settle(shared: Shared, archive: ArchiveBehind, scenario: Scenario, tagged: Collection[str]) -> list[str]:
     """Wait until everything is shipped and the archive matches. Returns what is still wrong at the deadline.
 
     The archive may differ for a while after the nodes report that everything is shipped: a late write may have put an
@@ -86,7 +86,7 @@ async def _settle(shared: Shared, archive: ArchiveBehind, scenario: Scenario) ->
             held = await archive.contents()
             if scenario.cluster.drill != "none":  # it judges its own buckets
                 held = {key: each for key, each in held.items() if key.startswith(keys.prefix + keys.paths)}
-            wrong = compare(current, held, scenario.archive, keys)
+            wrong = compare(current, held, scenario.archive, keys, tagged)
         if not wrong:
             return []
         if clock() > end_s:

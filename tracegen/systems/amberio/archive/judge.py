@@ -5,8 +5,8 @@ The rules follow from the documented archive modes alone: nothing here knows how
 
 from bisect import bisect_right
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Final
 
@@ -37,11 +37,23 @@ class Keys:
     paths: str
 
 
-def compare(current: Mapping[str, Current], held: Mapping[str, Held], shape: ArchiveShape, keys: Keys) -> list[str]:
-    """One line per difference between what clients can read and what the archive holds, once all is shipped."""
+def compare(
+    current: Mapping[str, Current],
+    held: Mapping[str, Held],
+    shape: ArchiveShape,
+    keys: Keys,
+    tagged: Collection[str] = (),
+) -> list[str]:
+    """One line per difference between what clients can read and what the archive holds, once all is shipped.
+
+    New tags of an imported object are not shipped, so those of the paths in `tagged` may be at any generation.
+    """
     lines = []
     for path, head in sorted(current.items()):
-        wrong = _difference(head, held.get(keys.prefix + path), shape.mode_of(path), may_be_older=shape.holds > 0)
+        there = held.get(keys.prefix + path)
+        if shape.holds and path in tagged and there is not None and there.generation is None:
+            head = replace(head, generation=1)
+        wrong = _difference(head, there, shape.mode_of(path), may_be_older=shape.holds > 0)
         if wrong:
             lines.append(f"{path} {wrong}")
     known = {keys.prefix + path for path in current}
