@@ -98,15 +98,24 @@ class ArchiveDrill(Drill):
         self._cluster.archive.refused_keys.clear()
 
     async def _label(self, target: str) -> None:
-        """Whoever reads the archive directly finds an object's type, headers and metadata there."""
-        assert self._cluster.archive is not None
+        """Whoever reads the archive directly finds an object's type, headers and metadata there.
+
+        What S3 would not take as it is gets there encoded.
+        """
         headers = {"cache-control": "no-cache", "expires": "Thu, 01 Jan 2099 00:00:00 GMT"}
-        sent = {**headers, "content-type": "text/html", "x-amz-meta-colour": "amber", "x-amz-tagging": "a=b"}
-        if (await self.ask("PUT", target, "labelled", sent)).status == 200:
+        plain = {**headers, "x-amz-meta-colour": "amber", "x-amz-tagging": "a=b"}
+        await self._check_label(target, plain, headers, {"colour": "amber", metadata.TAGS: "a=b"})
+        odd = {"expires": "0", "x-amz-meta-colour": "ambr\xc3\xa9"}
+        await self._check_label(f"{target}-odd", odd, {}, {"amberio-expires": "0", "colour": "=?UTF-8?B?YW1icsOp?="})
+
+    async def _check_label(
+        self, target: str, sent: dict[str, str], headers: dict[str, str], kept: dict[str, str]
+    ) -> None:
+        assert self._cluster.archive is not None
+        if (await self.ask("PUT", target, "labelled", {**sent, "content-type": "text/html"})).status == 200:
             await asyncio.sleep(SHIPPED_S)
             about, _ = self._cluster.archive.objects()[_key(target)]
-            found = about.content_type, about.headers, about.metadata.get("colour"), about.metadata.get(metadata.TAGS)
-            if found != ("text/html", headers, "amber", "a=b"):
+            if (about.content_type, about.headers) != ("text/html", headers) or kept.items() - about.metadata.items():
                 self.wrong.append(f"{target} was written with {sent}, and is archived as {about}")
 
     async def _index(self, target: str) -> None:

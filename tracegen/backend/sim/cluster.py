@@ -35,6 +35,7 @@ from tracegen.backend.sim.membership_drill import MembershipDrill
 from tracegen.backend.sim.network import SimNetwork, Way
 from tracegen.backend.sim.node import SimNode
 from tracegen.backend.sim.old_copies import old_for_certain
+from tracegen.backend.sim.query_audit import audit_queries
 from tracegen.backend.sim.rest import Rest
 from tracegen.backend.sim.rotting import rot, rot_log
 from tracegen.backend.sim.rules import DRILLS, SimCourier
@@ -59,6 +60,8 @@ LATENCY_S: Final = (0.0001, 0.002)
 BYTES_PER_S: Final = 5e6
 TRY_AGAIN_S: Final = 0.01
 PROBE_BYTES: Final = 64
+AUDITED_MAX: Final = 3
+"""The most nodes whose answers to queries are held against their rows in the end."""
 SHORT_GRACE_S: Final = 1.0
 """With a shorter grace period, parts are collected while they are being written."""
 
@@ -298,6 +301,8 @@ class SimCluster:
 
     async def stop(self) -> list[str]:
         self._problems += await self._rest.reached()
+        for name in self._draw.sample(self._names, min(AUDITED_MAX, len(self._names))):
+            self._problems += await audit_queries(self._nodes[name], self._draw)
         views = {name: inside.running.liveness for name, node in self._nodes.items() if (inside := node.inside())}
         if self._has_drill and len(views) == len(self._nodes):
             self._problems += await DetectorDrill(self, views).run()

@@ -6,19 +6,24 @@ This is the only module that reads the server's private state. It changes nothin
 from collections.abc import Iterator, Mapping
 from functools import cached_property
 from pathlib import PurePath
-from typing import Final, NamedTuple
+from types import MethodType
+from typing import Final, NamedTuple, cast
 
 import apsw
 
+from impl.archive.remote import RemoteArchive
 from impl.background import BackgroundTask
 from impl.cluster.marks import Marks
 from impl.errors import InternalError
 from impl.model import UPLOAD_PARTS_START, Register, replicated
 from impl.node.life.running import Running
+from impl.node.replica.grants import Grants
 from impl.storage.digests import counted
 from impl.storage.disks import Disks
 from impl.storage.engine import RottenRows
 from impl.storage.keyvalue.engine import KeyValueEngine
+from impl.storage.memory import ENTRY_BYTES, Budget
+from impl.storage.opened import INCARNATION
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.store import RegisterStore
 from impl.storage.uses import Part
@@ -63,7 +68,7 @@ class Inside:
         self.running = running
         store = running._store
         assert isinstance(store, Disks | RegisterStore)
-        self._store = store
+        self.store = store
         self._all = store._all if isinstance(store, Disks) else (store,)
 
     @property
@@ -74,14 +79,14 @@ class Inside:
     @property
     def slots_behind(self) -> int:
         """The number of slots that it has not caught up on after a lost disk."""
-        return len(self._store.behind)
+        return len(self.store.behind)
 
     @property
     def is_ready_too_soon(self) -> bool:
         """Does it pass its health check while it lacks slots, so that an operator would stop the next node?"""
         node = self.running.node
         groups = node.membership().groups
-        return any(node.node_id in groups[slot].nodes for slot in self._store.behind) and node.not_ready() is None
+        return any(node.node_id in groups[slot].nodes for slot in self.store.behind) and node.not_ready() is None
 
     @property
     def background(self) -> list[BackgroundTask]:
@@ -98,7 +103,7 @@ class Inside:
     @property
     def marks_on_disk(self) -> Mapping[str, int]:
         """The marks of other nodes that it has written down."""
-        return self._store.known_marks
+        return self.store.known_marks
 
     def cached(self, path: str) -> Register | None:
         """The register of a path, if it is in memory."""
@@ -127,7 +132,7 @@ class Inside:
 
     def copies(self) -> Iterator[Copy]:
         """All that it keeps twice. The two are equal unless a commit is under way, or a row has rotted."""
-        backlog = self._store.backlog
+        backlog = self.store.backlog
         waiting = zip(*(store.engine.waiting() for store in self._all), strict=True)
         yield Copy("backlog", (backlog.registers, backlog.size_bytes, backlog.set_aside), tuple(map(sum, waiting)))
         for store in self._all:
@@ -135,14 +140,32 @@ class Inside:
             yield Copy(f"slot digests of disk {store.disk}", digests, counted(store.engine.accepted()))
             state = store.engine.state()
             yield Copy(f"floors of disk {store.disk}", store._floors, state.floors)
+            yield Copy(f"start that disk {store.disk} counts", self.running.node.incarnation, state.number(INCARNATION))
             yield Copy(f"slots that disk {store.disk} is behind in", set(store.behind), set(state.behind))
         for path, _, register in self.rows:
             if (cached := self.cached(path)) is not None:
                 yield Copy(f"register of {path}", cached, register)
 
+    def misplaced(self) -> Iterator[str]:
+        """What it keeps where it does not look for it, or without counting it."""
+        for store in self._all:
+            if isinstance(self.store, Disks):
+                foreign = [slot for slot in store._floors if self.store._by_slot[slot] is not store]
+                yield from (f"the floor of slot {slot} on disk {store.disk}" for slot in foreign)
+            budget = store.reserve._space if store.reserve else None
+            least_bytes = len(self.rows) * ENTRY_BYTES
+            if isinstance(budget, Budget) and budget._used_bytes - budget._reserved_bytes < least_bytes:
+                yield "more in memory than its budget has counted"
+
     def held(self) -> dict[str, int]:
         """How much requests hold of each resource. A cache holds what it counts beyond the sizes of its entries."""
         held = self.running.in_use.now()
+        node = self.running.node
+        grants = cast(MethodType, node._coordinator._naming.recalled).__self__
+        held["changes of leased paths"] = len(cast(Grants, grants)._changes)
+        held["recalls of memory"] = node._uploads._write_room._is_recalling + node._uploads._read_room._is_recalling
+        if isinstance(archive := self.running.tiering and self.running.tiering._archive, RemoteArchive):
+            held["places in the queue for the archive"] = archive._requests.waiting
         for store in self._all:
             cache = store._cache
             held[f"jobs of disk {store.disk}"], held[f"bytes of jobs of disk {store.disk}"] = store.queued

@@ -122,6 +122,9 @@ class Rest:
             for path, _, register in inside.rows:
                 if register is not None and register.is_tombstone and not path.startswith(SYSTEM_START):
                     yield f"{node.name} still has the tombstone of {path}"
+        for node, _ in nodes if self._shape.engine == "memory" else ():
+            if node.parts():
+                yield f"{node.name} should keep everything in memory, and has parts on its disk"
         if not self._scrubs:
             return
         yield from uploads_left(each[1:] for each in heads)
@@ -195,5 +198,6 @@ def _beliefs(nodes: Nodes) -> Iterator[str]:
         for member in inside.running.node.members():
             if member.node_id in running and member.status != "healthy":
                 yield f"{node.name} does not take {member.node_id} for healthy"
+        yield from (f"{node.name} keeps {what}" for what in inside.misplaced())
         if "full" in inside.running.node.disks().values():
             yield f"{node.name} takes a disk for full"

@@ -43,7 +43,10 @@ _CRASHED: Final = {CRASH: "sqlite", FILES_CRASH: "files", LOG_CRASH: "log-tier",
 """The engine of each crash test."""
 LOG_TIER: Final = "the log tier"
 LOG_TIER_SEEDS: Final = range(1, 7)
-ON_REAL_NODES: Final = ("archive-large-objects", "archive-lost-answers", "archive-refuses-keys", "archive-taken-over")
+ON_REAL_NODES: Final = (
+    *("archive-in-a-directory", "archive-large-objects", "archive-lost-answers", "archive-refuses-keys"),
+    "archive-taken-over",
+)
 """Scenarios that also run on processes, for what the simulator replaces: the client of S3, and the real doors."""
 HUNG: Final = "the run does not end"
 WALL_S_MAX: Final = 300
