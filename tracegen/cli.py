@@ -19,11 +19,11 @@ from tracegen import scenario as scenarios
 from tracegen import summary
 from tracegen.backend.choice import carry_out_on, check_backend
 from tracegen.backend.docker.command import clean_command
+from tracegen.backend.sim.crash.command import crash_command
 from tracegen.behaviours import behaviours_command
 from tracegen.block.command import block_command
 from tracegen.certificate.command import s3_command
 from tracegen.checking import ACCEPTED, REFUSED, UNCHECKED, Checked, verify
-from tracegen.crash.command import crash_command
 from tracegen.errors import HarnessError
 from tracegen.exit_codes import EXIT_CODES
 from tracegen.guide.command import coverage_command

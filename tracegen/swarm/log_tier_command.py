@@ -58,9 +58,9 @@ def log_tier_command(
 
 def try_seed(seed: int, places: RunPlaces) -> "Outcome":
     """The crash points of a short workload, and then, unless they show something, one simulated run."""
+    from tracegen.backend.sim.crash.log_engine import try_crashes
+    from tracegen.backend.sim.crash.log_recovery import trace_recoveries
     from tracegen.backend.sim.log_tier.run import Outcome, simulate
-    from tracegen.crash.log_engine import try_crashes
-    from tracegen.crash.log_recovery import trace_recoveries
 
     gc.collect()
     states, found = try_crashes(seed)

@@ -9,12 +9,12 @@ from hypothesis import strategies as st
 from typer.testing import CliRunner
 
 from impl.storage.engines import ENGINES
+from tracegen.backend.sim.crash.recorder import ROOT, Create, Mark, Operation, Rename, Sync, Write
+from tracegen.backend.sim.crash.rot import run as rot
+from tracegen.backend.sim.crash.run import LOG_TIER, Outcome, try_seed
+from tracegen.backend.sim.crash.states import crashes
 from tracegen.backend.sim.logs import quiet_logs
 from tracegen.cli import app
-from tracegen.crash.recorder import ROOT, Create, Mark, Operation, Rename, Sync, Write
-from tracegen.crash.rot import run as rot
-from tracegen.crash.run import LOG_TIER, Outcome, try_seed
-from tracegen.crash.states import crashes
 from tracegen.errors import HarnessError
 from tracegen.mutants import catalogue
 

@@ -6,10 +6,10 @@ import pytest
 from typer.testing import CliRunner
 
 from checker.verify import Options, verify
+from tracegen.backend.sim.crash.log_engine import try_crashes
+from tracegen.backend.sim.crash.log_recovery import trace_recoveries
 from tracegen.backend.sim.log_tier.run import simulate
 from tracegen.cli import app
-from tracegen.crash.log_engine import try_crashes
-from tracegen.crash.log_recovery import trace_recoveries
 from tracegen.mutants import catalogue
 from tracegen.mutants.process import call_with
 from tracegen.places import RunPlaces

@@ -180,8 +180,8 @@ def _simulate(attempt: Attempt, keep: Path) -> Sequence[str]:
 
 
 def _crash(attempt: Attempt) -> Sequence[str]:
+    from tracegen.backend.sim.crash.run import try_seed
     from tracegen.backend.sim.logs import quiet_logs  # imports the server
-    from tracegen.crash.run import try_seed
 
     quiet_logs()
     gc.enable()
@@ -191,7 +191,7 @@ def _crash(attempt: Attempt) -> Sequence[str]:
 
 
 def _rot(attempt: Attempt) -> Sequence[str]:
-    from tracegen.crash.rot.run import try_seed  # imports the server
+    from tracegen.backend.sim.crash.rot.run import try_seed  # imports the server
 
     gc.enable()
     return [f"rot: {fault}" for fault in try_seed(attempt.seed, is_first_enough=True).faults]

@@ -21,9 +21,9 @@ from impl.logtier.tier import Sizes, Surroundings
 from impl.model import INLINE_BODY_BYTES_MAX
 from tracegen.backend.face import Answer
 from tracegen.backend.sim.archive import SimBucket
+from tracegen.backend.sim.crash.memory_files import MemoryFiles
 from tracegen.backend.sim.doors import SimRandom
 from tracegen.backend.sim.log_tier.shared_log import Link, SharedLog
-from tracegen.crash.memory_files import MemoryFiles
 from tracegen.systems.amberio.drills.drill import NO_ANSWER, Drill, xml
 from tracegen.systems.amberio.workload.existing import STATE
 from tracegen.systems.amberio.workload.native import BLOBS

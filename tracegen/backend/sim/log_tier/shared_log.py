@@ -9,9 +9,9 @@ from typing import Any, Final, TypeVar
 from impl.errors import LogUnavailable, OutcomeUnknown
 from impl.logtier.log.face import Fetched, Marks, Proposal
 from impl.logtier.log.file import Contents, FileLog
+from tracegen.backend.sim.crash.memory_files import MemoryFiles
 from tracegen.backend.sim.doors import SimClock
 from tracegen.backend.sim.loop import OWNER, Owner, SimLoop
-from tracegen.crash.memory_files import MemoryFiles
 
 SEGMENT_BYTES: Final = 5000
 FETCH_BYTES_MAX: Final = 3000

@@ -14,11 +14,11 @@ from impl.logtier.settings import LogSettings, WalSettings
 from impl.logtier.tier import Sizes, Surroundings
 from impl.logtier.trace import Trace
 from tracegen.backend.sim.archive import Faults, SimBucket
+from tracegen.backend.sim.crash.memory_files import MemoryFiles
 from tracegen.backend.sim.doors import SimClock, SimRandom
 from tracegen.backend.sim.log_tier.shared_log import Link, SharedLog
 from tracegen.backend.sim.log_tier.truth import Truth
 from tracegen.backend.sim.loop import Owner, SimLoop
-from tracegen.crash.memory_files import MemoryFiles
 
 NODES: Final = ("n1", "n2", "n3")
 RETENTION_S: Final = 14.0

@@ -14,7 +14,7 @@ from impl.archive.face import Archive, Fetched
 from impl.archive.retries import Limits
 from impl.doors import RealClock, RealRandom, make_directory_durably
 from impl.errors import AmberioError, ArchiveChanged, ArchiveCorrupted, ArchiveUnavailable, NotInArchive
-from tracegen.crash.witness import Owed, Witness
+from tracegen.backend.sim.crash.witness import Owed, Witness
 
 KEYS: Final = ("one", "one/two/three", "one-two", "x" * 64 + "/y", "x" * 64 + "-", "x" * 64 + "0")
 """The last three share a name that is too long for one directory, and sort on both sides of the slash."""

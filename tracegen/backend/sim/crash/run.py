@@ -11,14 +11,14 @@ from typing import Final
 
 import msgspec
 
+from tracegen.backend.sim.crash import log_files
+from tracegen.backend.sim.crash.check import faults
+from tracegen.backend.sim.crash.log_engine import SUBJECTS, Subject
+from tracegen.backend.sim.crash.recorder import Operation
+from tracegen.backend.sim.crash.states import Crash, crashes, describe
+from tracegen.backend.sim.crash.witness import Witness
+from tracegen.backend.sim.crash.workload import Workload, make_old
 from tracegen.backend.sim.logs import quiet_logs
-from tracegen.crash import log_files
-from tracegen.crash.check import faults
-from tracegen.crash.log_engine import SUBJECTS, Subject
-from tracegen.crash.recorder import Operation
-from tracegen.crash.states import Crash, crashes, describe
-from tracegen.crash.witness import Witness
-from tracegen.crash.workload import Workload, make_old
 from tracegen.disk.power import MountedDisk
 from tracegen.mutants.process import call_with, mutants_here
 
@@ -131,7 +131,7 @@ async def _recording() -> AsyncIterator[tuple[Path, list[Operation]]]:
     operations: list[Operation] = []
     with tempfile.TemporaryDirectory(prefix="amberio-crash-") as name:
         platter, mountpoint, log, file = (Path(name, each) for each in ("platter", "mount", "log", "operations"))
-        disk = MountedDisk("tracegen.crash.recording", platter, mountpoint, log, (str(file),))
+        disk = MountedDisk("tracegen.backend.sim.crash.recording", platter, mountpoint, log, (str(file),))
         await disk.mount()
         try:
             yield mountpoint, operations

@@ -6,8 +6,8 @@ import os
 import random
 from collections.abc import Mapping
 
-from tracegen.crash.recorder import ROOT, Change, Create, Mark, Operation, Remove, Sync, Truncate, Write
-from tracegen.crash.states import SECTOR_BYTES, Image
+from tracegen.backend.sim.crash.recorder import ROOT, Change, Create, Mark, Operation, Remove, Sync, Truncate, Write
+from tracegen.backend.sim.crash.states import SECTOR_BYTES, Image
 
 
 class MemoryFiles:

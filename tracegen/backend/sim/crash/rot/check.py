@@ -14,8 +14,8 @@ from impl.model import VIRGIN, slot_of
 from impl.storage.digests import digest_of
 from impl.storage.layout import DATABASE
 from impl.storage.store import RegisterStore
-from tracegen.crash.rot.contents import Contents, started, writing
-from tracegen.crash.rot.damage import Damage
+from tracegen.backend.sim.crash.rot.contents import Contents, started, writing
+from tracegen.backend.sim.crash.rot.damage import Damage
 
 KEPT: Final = f"{DATABASE}.rotten"
 PAGE_ROWS: Final = 400

@@ -31,8 +31,8 @@ from impl.storage.steps import Decide
 from impl.storage.store import RegisterStore
 from impl.storage.uses import Part
 from impl.trace import NoTrace
-from tracegen.crash.archive import write_some
-from tracegen.crash.witness import Witness
+from tracegen.backend.sim.crash.archive import write_some
+from tracegen.backend.sim.crash.witness import Witness
 
 PATHS: Final = ("a", "a/b", "bucket/key", "z")
 FORGOTTEN: Final = "soon/to/be/forgotten"

@@ -1,4 +1,4 @@
-"""Mounts a recording disk: `python -m tracegen.crash.recording DIRECTORY MOUNTPOINT FILE`, in its own process.
+"""Mounts a recording disk: run this module in its own process, with the arguments DIRECTORY MOUNTPOINT FILE.
 
 At the end of its input it unmounts the disk, writes the recorded operations to FILE, and ends. The workload marks its
 progress by setting an extended attribute, which is recorded in order with all other calls and changes nothing. Another
@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from tracegen.crash.recorder import Recorder
+from tracegen.backend.sim.crash.recorder import Recorder
 from tracegen.disk.passthrough import Passthrough, serve, unmount
 
 MARK: Final = "user.amberio.mark"

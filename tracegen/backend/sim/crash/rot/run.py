@@ -9,12 +9,12 @@ from random import Random
 import msgspec
 
 from impl.storage.layout import DATABASE
+from tracegen.backend.sim.crash.archive import faults_after_damage
+from tracegen.backend.sim.crash.rot.check import fault
+from tracegen.backend.sim.crash.rot.contents import fill
+from tracegen.backend.sim.crash.rot.damage import damages
+from tracegen.backend.sim.crash.run import MEMORY
 from tracegen.backend.sim.logs import quiet_logs
-from tracegen.crash.archive import faults_after_damage
-from tracegen.crash.rot.check import fault
-from tracegen.crash.rot.contents import fill
-from tracegen.crash.rot.damage import damages
-from tracegen.crash.run import MEMORY
 from tracegen.mutants.process import call_with, mutants_here
 
 

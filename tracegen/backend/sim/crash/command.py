@@ -12,8 +12,8 @@ from tracegen.progress import Progress
 from tracegen.seeds import parse_seeds
 
 if TYPE_CHECKING:
-    from tracegen.crash.rot.run import Outcome as RotOutcome
-    from tracegen.crash.run import Outcome
+    from tracegen.backend.sim.crash.rot.run import Outcome as RotOutcome
+    from tracegen.backend.sim.crash.run import Outcome
 
 SHOWN_MAX: Final = 5
 
@@ -62,7 +62,7 @@ def crash_command(
 
 
 def _test_rot(seeds: tuple[int, ...], mutant: str | None, engine: str | None) -> "list[RotOutcome]":
-    from tracegen.crash.rot.run import try_seed
+    from tracegen.backend.sim.crash.rot.run import try_seed
 
     if engine not in (None, "sqlite"):
         raise HarnessError(f"--engine is {engine!r}, but --rot damages the pages of sqlite; leave --engine out")
@@ -78,8 +78,8 @@ def _test_rot(seeds: tuple[int, ...], mutant: str | None, engine: str | None) ->
 
 async def _test(seeds: tuple[int, ...], mutant: str | None, only: str | None) -> "list[Outcome]":
     from impl.storage.engines import ENGINES
+    from tracegen.backend.sim.crash.run import LOG_TIER, kind_of, try_seed
     from tracegen.backend.sim.logs import quiet_logs
-    from tracegen.crash.run import LOG_TIER, kind_of, try_seed
 
     durable = [*(name for name, kind in ENGINES.items() if kind.is_durable), LOG_TIER]
     if only is not None and only not in durable:

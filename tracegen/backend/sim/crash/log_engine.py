@@ -13,8 +13,8 @@ from impl.logtier.log.file import Contents
 from impl.storage.log.engine import Engine, Row
 from impl.storage.log.files import Corrupt, Files
 from impl.storage.log.pager import Layout, Pager
-from tracegen.crash.memory_files import MemoryFiles
-from tracegen.crash.states import crashes
+from tracegen.backend.sim.crash.memory_files import MemoryFiles
+from tracegen.backend.sim.crash.states import crashes
 
 STEPS: Final = 14
 RECOVERIES_CRASHED: Final = 0.01

@@ -11,9 +11,9 @@ from impl.errors import AmberioError, NeverWritten
 from impl.model import Register, slot_of
 from impl.storage.layout import Layout
 from impl.storage.sqlite import migrate
-from tracegen.crash.archive import faults_after_crash
-from tracegen.crash.witness import Owed, Witness
-from tracegen.crash.workload import ARCHIVE, CONFIGURATION, FORGOTTEN, PATHS, Store
+from tracegen.backend.sim.crash.archive import faults_after_crash
+from tracegen.backend.sim.crash.witness import Owed, Witness
+from tracegen.backend.sim.crash.workload import ARCHIVE, CONFIGURATION, FORGOTTEN, PATHS, Store
 
 
 async def faults(directory: Path, engine: str, witness: Witness, owed: Owed) -> list[str]:

@@ -15,7 +15,18 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from tracegen.crash.recorder import ROOT, Change, Create, Mark, Operation, Remove, Rename, Sync, Truncate, Write
+from tracegen.backend.sim.crash.recorder import (
+    ROOT,
+    Change,
+    Create,
+    Mark,
+    Operation,
+    Remove,
+    Rename,
+    Sync,
+    Truncate,
+    Write,
+)
 
 SECTOR_BYTES: Final = 512
 PLACES_MAX: Final = 8
