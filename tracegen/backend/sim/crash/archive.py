@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import AsyncIterator, Mapping
-from contextlib import aclosing, suppress
+from contextlib import suppress
 from functools import partial
 from itertools import cycle
 from pathlib import Path
@@ -73,9 +73,8 @@ async def faults_after_damage(root: Path, chance: Random) -> AsyncIterator[str]:
     try:
         for key, body in held.items():
             await archive.put(key, body)
-            async with aclosing(_faults_of_object(archive, root, key, body, chance)) as faults:
-                async for fault in faults:
-                    yield fault
+            async for fault in _faults_of_object(archive, root, key, body, chance):
+                yield fault
         async for fault in _contradictions(archive, held):
             yield fault
         if fault := await _fault_when_unmounted(archive, root):
