@@ -13,7 +13,7 @@ from impl.api.s3.jobs.courier import Body, Reply
 from impl.config.rules import RuleSettings, Target
 from impl.errors import TargetUnavailable
 from tracegen.backend.sim.archive_drill import ArchiveDrill
-from tracegen.backend.sim.log_tier.drill import LoggedBucketsDrill
+from tracegen.backend.sim.log_tier.drill import LogTierDrill
 from tracegen.backend.sim.repairs_drill import RepairsDrill
 from tracegen.systems.amberio.drills.deliveries import STORE, WEBHOOK, DeliveriesDrill
 from tracegen.systems.amberio.drills.drill import DAY_S, Drill
@@ -27,7 +27,7 @@ DRILLS: Final[Mapping[str, type[Drill]]] = {
     "deliveries": DeliveriesDrill,
     "roles": RolesDrill,
     "archive": ArchiveDrill,
-    "logged_buckets": LoggedBucketsDrill,
+    "logged_buckets": LogTierDrill,
     "repairs": RepairsDrill,
 }
 _TARGETS: Final = (Target(WEBHOOK, "webhook", ("*",)), Target(STORE, "s3", ("*",)))

@@ -1,16 +1,9 @@
-"""Logged buckets on whole nodes, beside ordinary ones: S3 clients write them, and read their present and their past.
-
-Each story is the only writer of its keys, so it knows what they held at every sequence number that it was told. It ends
-at the first write whose outcome is unknown.
-"""
+"""Gives the nodes of a simulated cluster a log tier, for the drill of logged buckets, and disturbs its log."""
 
 import asyncio
-import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, Final, NamedTuple
-
-import msgspec
+from typing import TYPE_CHECKING, Final
 
 from impl.archive.remote import RemoteArchive
 from impl.archive.retries import Limits
@@ -18,25 +11,15 @@ from impl.config.settings import Settings
 from impl.logtier.service import LogService
 from impl.logtier.settings import LogSettings
 from impl.logtier.tier import Sizes, Surroundings
-from impl.model import INLINE_BODY_BYTES_MAX
-from tracegen.backend.face import Answer
 from tracegen.backend.sim.archive import SimBucket
 from tracegen.backend.sim.crash.memory_files import MemoryFiles
 from tracegen.backend.sim.doors import SimRandom
 from tracegen.backend.sim.log_tier.shared_log import Link, SharedLog
-from tracegen.systems.amberio.drills.drill import NO_ANSWER, Drill, xml
-from tracegen.systems.amberio.workload.existing import STATE
-from tracegen.systems.amberio.workload.native import BLOBS
-from tracegen.systems.amberio.workload.shapes import header
+from tracegen.systems.amberio.drills.logged_buckets import MARK, PLAIN, RETENTION_S, VERSIONED, LoggedBucketsDrill
 
 if TYPE_CHECKING:
     from tracegen.backend.sim.cluster import SimCluster
 
-PLAIN: Final = "logged"
-VERSIONED: Final = "logged-versions"
-ORDINARY: Final = ("local", "loose")
-"""Buckets of registers, whose names sort before and after those of the logged ones."""
-RETENTION_S: Final = 8.0
 SETTINGS: Final = LogSettings(
     backend="server",
     buckets=(PLAIN, VERSIONED),
@@ -51,28 +34,12 @@ SETTINGS: Final = LogSettings(
     hot_bytes=300_000,
 )
 SIZES: Final = Sizes(part_bytes=30_000)
-WRITES: Final = 6
-KEYS: Final = ("a", "b", "b/c")
 FAULT_SHARE: Final = 0.1
 FAULT_S: Final = 0.3
-MARK: Final = b"~logged~"
-"""What the bodies of logged objects begin with."""
-_LOCKED: Final = {"x-amz-bucket-object-lock-enabled": "true"}
-
-Bodies = Mapping[str, bytes | None]
-"""The body of each path that was written; None if it is deleted."""
 
 
-class _Past(NamedTuple):
-    """What the keys of a story held at a sequence number, which it was told at this time."""
-
-    seq: int
-    bodies: Bodies
-    told_ms: int
-
-
-class LoggedBucketsDrill(Drill):
-    """Has the log and its archive, which is not that of the other buckets. The nodes' clocks must be right."""
+class LogTierDrill(LoggedBucketsDrill):
+    """Has the log and its archive, which is not that of the other buckets."""
 
     _cluster: "SimCluster"
 
@@ -81,9 +48,6 @@ class LoggedBucketsDrill(Drill):
         self._log = SharedLog(cluster.loop, self.chance)
         self._bucket = SimBucket(cluster.loop, self.chance)
         self._hot: dict[str, MemoryFiles] = {}
-        self._answered = 0
-        self._final: dict[str, bytes | None] = {}
-        self._unknown: set[str] = set()
         for node in cluster.nodes:
             cluster.sim_node(node).log_tier = self._open
 
@@ -96,175 +60,24 @@ class LoggedBucketsDrill(Drill):
         around = Surroundings(Link(self._log, node), archive, "", files, clock, random, sizes=SIZES)
         return LogService(node, settings.log, around, settings.limits.object_bytes_max)
 
-    async def prepare(self) -> None:
-        """See `Drill`."""
-        for bucket in (PLAIN, *ORDINARY):
-            await self.configure(f"/{bucket}")
-        await self.configure(f"/{VERSIONED}", headers=_LOCKED)
-        for path in (f"{bucket}/{key}" for bucket in ORDINARY for key in KEYS):
-            await self.configure(f"/{path}", path)
-            self._final[path] = path.encode()
-
     async def story(self, number: int) -> None:
         """See `Drill`."""
         if self.chance.random() < FAULT_SHARE:
             await self._disturb_the_log()
-        folder = f"{self.chance.choice((PLAIN, VERSIONED))}/{number}/"
-        history: list[_Past] = []
-        for _ in range(WRITES):
-            path, bodies = folder + self.chance.choice(KEYS), history[-1].bodies if history else {}
-            if (past := await self._write(path, bodies)) is None:
-                self._unknown.add(path)
-                return
-            history.append(past)
-            self._final |= past.bodies
-            await self._read_natively(path, past.bodies[path])
-            await self._look(folder, past, is_present=True)
-            await self._look(folder, self.chance.choice(history), is_present=False)
-        await self._try_what_must_fail(folder, history[-1])
+        await super().story(number)
 
     async def outstanding(self) -> list[str]:
-        """All that was acknowledged is there, no node has it as a register or a part, and the log gets trimmed."""
-        if not await self._check_lists():
-            return ["the native API does not list the logged buckets"]
+        """Also, no node has a logged object as a register or a part, and the log gets trimmed."""
         for node in map(self._cluster.sim_node, self._cluster.nodes):
             rows = inside.rows if (inside := node.inside()) else []
             self.wrong += [f"{node.name} has a register of {row.path}" for row in rows if SETTINGS.decides(row.path)]
             if any(part.startswith(MARK) for part in node.parts().values()):
                 self.wrong.append(f"{node.name} has a part of a logged body")
         marks = await self._log.marks()
-        if not self._answered:
-            return ["no write to a logged bucket was acknowledged"]
-        return [] if marks.trimmed == marks.last else [f"the log is not trimmed: {marks}"]
+        return await super().outstanding() or ([] if marks.trimmed == marks.last else [f"the log stays at {marks}"])
 
     async def _disturb_the_log(self) -> None:
         self._log.loss, self._log.cut_off = self.chance.choice(((0.3, set()), (0.0, {self._cluster.nodes[0]})))
         await asyncio.sleep(FAULT_S)
         self._log.loss, self._log.cut_off = 0.0, set()
         self._log.cut_power()
-
-    # -- writing
-
-    async def _write(self, path: str, bodies: Bodies) -> _Past | None:
-        """Write or delete an object; None if the outcome is unknown."""
-        owed, kind = self._answered, self.chance.choices(("small", "large", "upload", "delete"), (6, 1, 1, 3))[0]
-        body: bytes | None = None
-        if kind == "delete":
-            answer = await self.ask("DELETE", f"/{path}")
-        else:
-            body = MARK + self.chance.randbytes(INLINE_BODY_BYTES_MAX if kind == "large" else 20)
-            absent = {"if-none-match": "*"} if bodies.get(path) is None else {}
-            answer = await (self._upload(path, body) if kind == "upload" else self.ask("PUT", f"/{path}", body, absent))
-        if answer.status >= 500:
-            return None
-        seq = int(header(answer, b"x-amberio-seq") or -1)
-        is_new = body is not None or bodies.get(path) is not None
-        if answer.status not in (200, 204) or seq < owed + is_new:
-            self.wrong.append(f"a write of {path} ({kind}) after {owed} is answered at {seq} with {_told(answer)}")
-            return None
-        self._answered = max(seq, self._answered)
-        return _Past(seq, {**bodies, path: body}, self.now_ms())
-
-    async def _upload(self, path: str, body: bytes) -> Answer:
-        """The answer to the last request of an upload in two parts, or to the first one that failed."""
-        answer = await self.ask("POST", f"/{path}?uploads")
-        if answer.status != 200:
-            return answer
-        target, parts = f"/{path}?uploadId={_texts(answer, 'UploadId')[0]}", ""
-        for number, piece in enumerate((body[:10], body[10:]), start=1):
-            if (answer := await self.ask("PUT", f"{target}&partNumber={number}", piece)).status != 200:
-                return answer
-            parts += xml(Part=xml(PartNumber=number, ETag=header(answer, b"etag")))
-        answer = await self.ask("POST", target, xml(CompleteMultipartUpload=parts))
-        return NO_ANSWER if answer.status == 200 and b"<Error>" in answer.body else answer
-
-    async def _try_what_must_fail(self, folder: str, now: _Past) -> None:
-        path, body = self.chance.choice(sorted(now.bodies.items()))
-        await self._expect("GET", f"/{path}", {"x-amberio-at-seq": str(now.seq + 10**6)}, 400)
-        await self._expect("POST", f"{STATE}/restore/{path}", {}, 404 if body is None else 200)
-        await self._expect("POST", f"{STATE}/restore/{folder}never", {}, 404)
-        if body is not None:
-            await self._expect("PUT", f"/{path}", {"if-none-match": "*"}, 412)
-        if folder.startswith(f"{VERSIONED}/"):
-            held = await self.ask("PUT", f"/{folder}held", "", {"x-amz-object-lock-legal-hold": "ON"})
-            if held.status == 200:
-                await self._expect("DELETE", f"/{folder}held?versionId={header(held, b'x-amz-version-id')}", {}, 403)
-
-    # -- reading
-
-    async def _look(self, folder: str, past: _Past, *, is_present: bool) -> None:
-        """Read an object, and list the folder. Only a follower needs to be told how recent the present is."""
-        when = {"x-amberio-min-seq" if is_present else "x-amberio-at-seq": str(past.seq)}
-        path = folder + self.chance.choice(KEYS)
-        body = past.bodies.get(path)
-        start = self.chance.randrange(len(body or b" "))
-        answer = await self.ask("GET", f"/{path}", "", {**when, "range": f"bytes={start}-"})
-        listed = await self._list(folder, when)
-        if not is_present and self.now_ms() - past.told_ms > 1000 * RETENTION_S / 2:
-            return  # it may have expired
-        if answer.status < 500 and not _is(answer, body and body[start:]):
-            self.wrong.append(f"{path} is read with {when} as {_told(answer)}, and was {body!r:.40}")
-        if listed not in (None, wanted := sorted(path for path, body in past.bodies.items() if body is not None)):
-            self.wrong.append(f"{folder} is listed with {when} as {listed}, and had {wanted}")
-
-    async def _read_natively(self, path: str, body: bytes | None) -> None:
-        """There, even a follower asks the log."""
-        answer = await self.ask("GET", f"{BLOBS}/{path}")
-        is_right = answer.status in (404, 410) if body is None else (answer.status, answer.body) == (200, body)
-        if answer.status < 500 and not is_right:
-            self.wrong.append(f"{path} is read by the native API as {_told(answer)}, and is {body!r:.40}")
-
-    async def _list(self, folder: str, when: Mapping[str, str]) -> list[str] | None:
-        """The paths in a folder, by pages; None without an answer."""
-        bucket, _, prefix = folder.partition("/")
-        keys: list[str] = []
-        for _ in range(len(KEYS) + 1):
-            query = f"prefix={prefix}&max-keys={self.chance.randint(1, 3)}&marker={keys[-1] if keys else ''}"
-            if (answer := await self.ask("GET", f"/{bucket}?{query}", "", when)).status >= 500:
-                return None
-            keys += _texts(answer, "Key")
-            if _texts(answer, "IsTruncated") != ["true"]:
-                break
-        return [f"{bucket}/{key}" for key in keys]
-
-    async def _check_lists(self) -> bool:
-        """A list across buckets merges both kinds, with or without deleted paths. False without an answer."""
-        known = {path: body for path, body in self._final.items() if path not in self._unknown}
-        live, marked = await self._native_list(include_deleted=False), await self._native_list(include_deleted=True)
-        if live is None or marked is None:
-            return False
-        wanted = sorted(path for path, body in known.items() if body is not None)
-        if [path for path in live if path in known] != wanted:
-            self.wrong.append(f"logged and ordinary buckets hold {wanted}, and are listed as {live}")
-        wanted = sorted(path for path in known if path.startswith(VERSIONED) or path in wanted)
-        if [path for path in marked if path in wanted] != wanted:
-            self.wrong.append(f"with delete markers, these buckets hold {wanted}, and are listed as {marked}")
-        return True
-
-    async def _native_list(self, include_deleted: bool) -> list[str] | None:
-        """The paths of all buckets of this drill, by pages; None without an answer."""
-        paths: list[str] = []
-        cursor: str | None = ""
-        while cursor is not None and len(paths) == len(set(paths)):
-            query = f"prefix=lo&limit={self.chance.choice((1, 2, 7))}&include_deleted={str(include_deleted).lower()}"
-            if (answer := await self.ask("GET", f"{BLOBS}?{query}{cursor and f'&cursor={cursor}'}")).status != 200:
-                return None
-            page = msgspec.json.decode(answer.body)
-            paths, cursor = paths + [item["path"] for item in page["items"]], page["next_cursor"]
-        return paths
-
-    async def _expect(self, method: str, target: str, headers: Mapping[str, str], status: int) -> None:
-        if status != (answer := await self.ask(method, target, "", headers)).status < 500:
-            self.wrong.append(f"{method} {target} with {headers} is answered with {_told(answer)}, not {status}")
-
-
-def _is(answer: Answer, content: bytes | None) -> bool:
-    return answer.status == 404 if content is None else (answer.status, answer.body) == (206, content)
-
-
-def _texts(answer: Answer, element: str) -> list[str]:
-    return re.findall(f"<{element}>(.*?)</{element}>", answer.body.decode())
-
-
-def _told(answer: Answer) -> str:
-    return f"{answer.status} {answer.body[:200]!r}"
