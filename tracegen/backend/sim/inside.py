@@ -164,8 +164,9 @@ class Inside:
         grants = cast(MethodType, node._coordinator._naming.recalled).__self__
         held["changes of leased paths"] = len(cast(Grants, grants)._changes)
         held["recalls of memory"] = node._uploads._write_room._is_recalling + node._uploads._read_room._is_recalling
-        if isinstance(archive := self.running.tiering and self.running.tiering._archive, RemoteArchive):
-            held["places in the queue for the archive"] = archive._requests.waiting
+        if (tiering := self.running.tiering) is not None:
+            held["fetches from the archive"] = len(tiering._fetcher._fetching)
+            held["places in the queue for the archive"] = cast(RemoteArchive, tiering._archive)._requests.waiting
         for store in self._all:
             cache = store._cache
             held[f"jobs of disk {store.disk}"], held[f"bytes of jobs of disk {store.disk}"] = store.queued
