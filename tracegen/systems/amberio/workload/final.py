@@ -18,7 +18,8 @@ from tracegen.systems.amberio.workload.client import Shared
 from tracegen.systems.amberio.workload.reads import carry_out
 from tracegen.systems.amberio.workload.shapes import Result
 
-PATIENCE_S: Final = 15.0
+PATIENCE_S: Final = 25.0
+"""A node gives up on a silent link for parts only after 20 s, and all of those may have become half-open."""
 PAUSE_S: Final = 0.1
 LIST_TRIES: Final = 3
 
