@@ -83,8 +83,9 @@ class _Head(Protocol):
 class Traces:
     """All events of a run, as parallel arrays by event index. `keys` are the values of the split_by field.
 
-    `everywhere` has the kinds of events that have no key because they belong to every key. `mapped` has those
-    whose lines do not simply have their fields. `node_names` are the `nodes` as logged, which may be integers.
+    `everywhere` has the kinds of events that have no key because they belong to every key, `with_params` those
+    that name a constant of their trace, and `mapped` those whose lines do not simply have their fields. `node_names`
+    are the `nodes` as logged, which may be integers.
     """
 
     def __init__(self, manifest: Manifest, nodes: Sequence[str]) -> None:
@@ -98,6 +99,8 @@ class Traces:
             if manifest.log or any(source != Field(source.domain) for source in kind.sources.values())
         }
         self.everywhere = {name: kind.everywhere for name, kind in manifest.kinds.items() if kind.everywhere}
+        self.with_params = {name for name, kind in manifest.kinds.items() if manifest.params.keys() & kind.fields}
+        self.with_params |= {name for name, everywhere in self.everywhere.items() if everywhere.replaces_params}
         self.keys: list[str] = []
         self.notes: list[str] = []
         self.source = array("H")  # the number of its file

@@ -114,12 +114,14 @@ class Causes:
 class Everywhere(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """An event that belongs to all keys or, if its field `slots` is not null, only to those in the slots listed there.
 
-    The slot of a key is the `hash` of its UTF-8 bytes modulo the number in the event's field `total`.
+    The slot of a key is the `hash` of its UTF-8 bytes modulo the number in the event's field `total`. With
+    `replaces_params`, the replay takes from these events what it would otherwise take from `[param]`.
     """
 
     slots: str
     total: str
     hash: HashName
+    replaces_params: bool = False
 
 
 @dataclass(frozen=True, slots=True)

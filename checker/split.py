@@ -14,7 +14,8 @@ def by_key(traces: Traces, order: Iterable[int]) -> list["array[int]"]:
     """For each key, numbered by its place in `traces.keys`, the indices of its events in the given order.
 
     An event of every key goes into all behaviours, or only into those of the slots that it lists. Raises CannotCheck if
-    its list of slots is malformed.
+    its list of slots is malformed. It is left out where no event names the trace's constants, such as its replicas:
+    with their defaults, it would be judged for nodes that have nothing to do with the key.
     """
     behaviours = [array("l") for _ in traces.keys]
     appends = [behaviour.append for behaviour in behaviours]
@@ -28,7 +29,15 @@ def by_key(traces: Traces, order: Iterable[int]) -> list["array[int]"]:
                 append(index)
         else:
             assert key == NO_KEY
-    return behaviours
+    if not (traces.everywhere and traces.with_params):
+        return behaviours
+    naming = {number for number, name in enumerate(traces.kinds) if name in traces.with_params}
+    return [
+        each
+        if any(traces.kind[index] in naming for index in each)
+        else array("l", (at for at in each if keys[at] >= 0))
+        for each in behaviours
+    ]
 
 
 def _concerned(traces: Traces, index: int, appends: list[Callable[[int], None]]) -> Iterable[Callable[[int], None]]:

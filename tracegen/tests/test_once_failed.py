@@ -3,13 +3,19 @@
 A change of timing may lead a seed elsewhere, so these are a net, and no substitute for a test of each bug.
 """
 
+import asyncio
 from pathlib import Path
 
 import pytest
 
+from tracegen.checking import verify
+from tracegen.places import RunPlaces
 from tracegen.swarm.trial import try_seed
 
-SEEDS = (152, 287, 365, 535, 752, 903, 1481, 1717, 1732, 2170, 3035, 4973, 5501, 5590, 6608, 7658, 8380, 9460)
+SEEDS = (
+    *(152, 287, 365, 535, 752, 903, 1481, 1717, 1732, 2170, 3035, 4973, 5501, 5590, 6608),
+    *(7088, 7480, 7658, 8380, 9460),
+)
 WITH_CHANGES = (1_000_064, 1_000_085, 1_000_120, 1_002_529, 1_005_053, 3_000_084, 3_001_279, 3_001_336)
 
 
@@ -17,3 +23,9 @@ WITH_CHANGES = (1_000_064, 1_000_085, 1_000_120, 1_002_529, 1_005_053, 3_000_084
 @pytest.mark.parametrize("seed", SEEDS + WITH_CHANGES)
 def test_a_seed_that_once_failed_passes(seed: int, tmp_path: Path) -> None:
     assert try_seed(seed, (), tmp_path).found == ()
+
+
+@pytest.mark.deep
+def test_tlc_accepts_a_lost_disk_beside_a_path_whose_replicas_no_event_names(tmp_path: Path) -> None:
+    kept = try_seed(7088, (), tmp_path, is_wanted=True).kept
+    assert asyncio.run(verify(RunPlaces(Path(kept)))).verdict.status == "accepted"
