@@ -20,7 +20,7 @@ def check(settings: Settings, me: NodeSettings) -> None:
     """Raises ConfigError if the node needs an archive, and has none."""
     if settings.archive.kind == "none" and (found := [str(file) for file in _markers(me) if file.exists()]):
         raise ConfigError(
-            "no archive is configured, but this node has evicted or imported with one, which may have the only copy "
+            "no archive is configured, but this node has run with eviction or init_scan, so one may have the only copy "
             "of some bodies: put the section `archive` back (with `mode: none`, no new objects go there); or, if you "
             f"need none of those bodies, remove {' and '.join(found)}"
         )
