@@ -84,7 +84,7 @@ WALKS: Final = [
     *((ACCEPTOR, name) for name in of("impl/protocol/acceptor") if name not in ELSEWHERE),
     *((PROPOSER, name) for name in of(*CORE) if name not in (*RARE, *ELSEWHERE)),
     *((STORAGE, name) for name in of("impl/storage/") if name not in (*ELSEWHERE, *of("impl/storage/files"))),
-    *((FILES, name) for name in of("impl/storage/files")),
+    *((FILES, name) for name in of("impl/storage/files") if name not in ELSEWHERE),
 ]
 FIRST: Final = ("accept-below-promise", "reuse-generation", "cache-not-updated")
 
