@@ -45,6 +45,7 @@ from tracegen.soak.command import rejudge_command, replay_command, soak_command
 from tracegen.swarm.command import sim_command
 from tracegen.swarm.hunt_command import hunt_mutants
 from tracegen.swarm.log_tier_command import log_tier_command
+from tracegen.swarm.store_command import store_command
 from tracegen.swarm.volumes_command import volumes_command
 from tracegen.systems.command import new_system_command, system_command
 
@@ -225,6 +226,7 @@ for name, command in (
     ("block", block_command),
     ("volumes", volumes_command),
     ("log-tier", log_tier_command),
+    ("store", store_command),
     ("clean", clean_command),
     ("crash", crash_command),
     ("rejudge", rejudge_command),

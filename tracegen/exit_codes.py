@@ -83,6 +83,11 @@ EXIT_CODES: Final = {
         "something was found: the run is kept (with --mutant: no seed shows it)",
         "could not be tried",
     ),
+    "store": ExitCodes(
+        "nothing was found (with --mutant: some seed shows it)",
+        "something was found (with --mutant: no seed shows it)",
+        "could not be tried",
+    ),
     "system": ExitCodes(
         "accepted, and every kind of fault took effect",
         "refused: the output has the few operations, or the event, that show it",

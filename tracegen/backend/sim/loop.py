@@ -8,10 +8,12 @@ a thread runs at one instant of virtual time, after a simulated delay.
 import asyncio
 import contextvars
 import functools
+import gc
 import heapq
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import Executor
+from contextlib import contextmanager
 from math import inf, nextafter
 from pathlib import Path
 from typing import Any, Final
@@ -334,6 +336,18 @@ class SimLoop(asyncio.BaseEventLoop):
             if frame is not None:
                 places.append(f"{Path(frame.f_code.co_filename).name}:{frame.f_lineno} in {frame.f_code.co_name}")
         return "the harness waits in " + ", ".join(sorted(places))
+
+
+@contextmanager
+def no_collection() -> Iterator[None]:
+    """Garbage collection runs code (generators end, files close), at times that depend on earlier runs: disable it."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
 
 
 def _name(callback: Callable[..., Any]) -> str:

@@ -76,13 +76,14 @@ def rot_database(connection: apsw.Connection, seed: str) -> int:
     for path in chosen:
         ((summary, head, body),) = execute("SELECT summary, head, body FROM registers WHERE path = ?", (path,))
         column, found = ("body", body) if body and draw.random() < 0.7 else ("head", head)
-        execute(f"UPDATE registers SET {column} = ? WHERE path = ?", (_flipped(found, draw), path))
+        execute(f"UPDATE registers SET {column} = ? WHERE path = ?", (flipped(found, draw), path))
         if summary and (of_summary.random() < 0.5 or column == "head"):
-            execute("UPDATE registers SET summary = ? WHERE path = ?", (_flipped(summary, of_summary), path))
+            execute("UPDATE registers SET summary = ? WHERE path = ?", (flipped(summary, of_summary), path))
     return len(chosen)
 
 
-def _flipped(found: bytes, draw: random.Random) -> bytes:
+def flipped(found: bytes, draw: random.Random) -> bytes:
+    """The same bytes, but for one bit."""
     rotten = bytearray(found)
     rotten[draw.randrange(len(rotten))] ^= 1 << draw.randrange(8)
     return bytes(rotten)

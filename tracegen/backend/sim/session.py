@@ -5,13 +5,12 @@ without a running event loop.
 """
 
 import gc
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from tracegen.backend.sim.cluster import SimCluster
 from tracegen.backend.sim.doors import EPOCH_MS
-from tracegen.backend.sim.loop import SimLoop, Stuck
+from tracegen.backend.sim.loop import SimLoop, Stuck, no_collection
 from tracegen.backend.sim.small_limits import limits_of
 from tracegen.errors import HarnessError
 from tracegen.history import RunClock
@@ -80,15 +79,3 @@ def _simulate_there(
         return simulate(scenario, seed, places, mutants=mutants, must_live=must_live)
     finally:
         gc.collect()
-
-
-@contextmanager
-def no_collection() -> Iterator[None]:
-    """Garbage collection runs code (generators end, files close), at times that depend on earlier runs: disable it."""
-    was_enabled = gc.isenabled()
-    gc.disable()
-    try:
-        yield
-    finally:
-        if was_enabled:
-            gc.enable()

@@ -7,8 +7,8 @@ value: the server only gets slower, or sheds load sooner.
 
 import random
 import sys
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager
 from typing import Final
 
 from impl.storage.queries import Queries
@@ -100,6 +100,9 @@ SMALL: Final[Mapping[str, Mapping[str, tuple[int, ...]]]] = {
 """module -> constant -> the values that it may get."""
 _IMPORTERS: Final = ("impl.", "tracegen.backend.sim.")
 
+Change = tuple[object, str, int]
+"""A module or a class, the name of a limit there, and its new value."""
+
 
 def draw_small(seed: int) -> dict[tuple[str, str], int]:
     """The limits that are small with this seed, by module and name. Adding a limit does not change the others."""
@@ -112,15 +115,27 @@ def draw_small(seed: int) -> dict[tuple[str, str], int]:
     return drawn
 
 
-@contextmanager
-def limits_of(scenario: Scenario, seed: int) -> Iterator[None]:
+def limits_of(scenario: Scenario, seed: int) -> AbstractContextManager[None]:
     """Within this context, all of the server's code in this process has the limits of this run."""
-    changes: list[tuple[object, str, int]] = []
-    if len(scenario.keys) <= FEW_KEYS and random.Random(f"{seed}/scans").choice((False, True)):
-        changes.append((Queries, "scan_bytes_max", SHORT_SCAN_BYTES))
-    if scenario.cluster.limits == "small":
-        for (module, name), value in draw_small(seed).items():
-            changes += [(holder, name, value) for holder in _holders(module, name)]
+    scans = short_scans(seed) if len(scenario.keys) <= FEW_KEYS else []
+    return changed_limits(scans + (small_limits(seed) if scenario.cluster.limits == "small" else []))
+
+
+def short_scans(seed: int) -> list[Change]:
+    """The change that makes scans short, in half of the seeds."""
+    is_short = random.Random(f"{seed}/scans").choice((False, True))
+    return [(Queries, "scan_bytes_max", SHORT_SCAN_BYTES)] if is_short else []
+
+
+def small_limits(seed: int, package: str = "impl.") -> list[Change]:
+    """The changes that make the limits of a package small, as far as this seed draws them."""
+    drawn = ((module, name, value) for (module, name), value in draw_small(seed).items() if module.startswith(package))
+    return [(holder, name, value) for module, name, value in drawn for holder in _holders(module, name)]
+
+
+@contextmanager
+def changed_limits(changes: Sequence[Change]) -> Iterator[None]:
+    """Within this context, the changes apply."""
     usual = [(holder, name, getattr(holder, name)) for holder, name, _ in changes]
     try:
         for holder, name, value in changes:

@@ -45,6 +45,8 @@ class SimDisk:
     def __init__(self, name: str, draw: random.Random) -> None:
         self.vfs: str | None = f"sim-{name}"
         self.room_bytes: int | None = None
+        self.reuses_space = False
+        """Is space free again once its data is removed or overwritten? Not on a file system that keeps snapshots."""
         self._is_failing = False
         self._is_readable = True
         self.refusals = 0
@@ -219,6 +221,7 @@ class SimDisk:
         made.write(b"".join(chunks), 0)
         made.sync()
         self.synced()
+        self.give_room(len(self.open(str(file)).content))
         self._files[str(file)] = made
 
     def keep_names(self, directory: Path) -> None:
@@ -263,7 +266,7 @@ class SimDisk:
         if str(file) not in self._files:
             raise FileNotFoundError(errno.ENOENT, "no such file", str(file))
         if not self.is_broken_off():
-            del self._files[str(file)]
+            self._drop(str(file))
             self.removed.add(file.name)
             self.on_remove(str(file))
 
@@ -290,6 +293,11 @@ class SimDisk:
             return False
         self.room_bytes -= size_bytes
         return True
+
+    def give_room(self, size_bytes: int) -> None:
+        """So much data is not needed any more."""
+        if self.reuses_space and self.room_bytes is not None:
+            self.room_bytes += max(size_bytes, 0)
 
     @property
     def is_troubled(self) -> bool:
@@ -339,7 +347,10 @@ class SimDisk:
 
     def delete(self, name: str) -> None:
         if not self._is_over:
-            self._files.pop(name, None)
+            self._drop(name)
+
+    def _drop(self, name: str) -> None:
+        self.give_room(len(self._files.pop(name, SimFile()).content))
 
 
 class _Vfs(apsw.VFS):
@@ -402,8 +413,8 @@ class _VfsFile:
     def xWrite(self, data: bytes, offset: int) -> None:
         if not self._may_write():
             return
-        # changed data is written to a new place, as on a copy-on-write file system, so all of it needs space
-        if not self._disk.take_room(len(data)):
+        more_bytes = offset + len(data) - len(self._file.content)
+        if not self._disk.take_room(more_bytes if self._disk.reuses_space else len(data)):
             raise apsw.FullError("the simulated disk is full")
         self._file.write(bytes(data), offset)
         if offset in self._file.rotten:
@@ -411,6 +422,7 @@ class _VfsFile:
 
     def xTruncate(self, newsize: int) -> None:
         if self._may_write():
+            self._disk.give_room(len(self._file.content) - newsize)
             self._file.truncate(newsize)
 
     def xSync(self, flags: int) -> None:

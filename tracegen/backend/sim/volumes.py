@@ -24,9 +24,9 @@ from impl.volumes.log.objects import Layout
 from impl.volumes.log.trace import Trace
 from tracegen.backend.sim.cluster import SimCluster
 from tracegen.backend.sim.doors import SimRandom
-from tracegen.backend.sim.loop import Owner, SimLoop, Stuck
+from tracegen.backend.sim.loop import Owner, SimLoop, Stuck, no_collection
 from tracegen.backend.sim.node import SimNode
-from tracegen.backend.sim.session import PATIENCE_S, no_collection
+from tracegen.backend.sim.session import PATIENCE_S
 from tracegen.block.load import BLOCK_BYTES, WEIGHTS, DeviceError, Load, span_of
 from tracegen.errors import HarnessError
 from tracegen.fault_spec import ARCHIVE_NEMESES

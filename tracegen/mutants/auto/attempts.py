@@ -29,7 +29,7 @@ from tracegen.mutants.auto import probes
 from tracegen.mutants.catalogue import SOURCES, Change, write_mutant
 from tracegen.mutants.start import compiled, install
 from tracegen.places import RunPlaces
-from tracegen.swarm import draw_changes, draw_codes, log_tier_command
+from tracegen.swarm import draw_changes, draw_codes, log_tier_command, store_command
 from tracegen.swarm.child import Child
 from tracegen.systems.amberio.watch.findings import look
 
@@ -43,6 +43,9 @@ _CRASHED: Final = {CRASH: "sqlite", FILES_CRASH: "files", LOG_CRASH: "log-tier",
 """The engine of each crash test."""
 LOG_TIER: Final = "the log tier"
 LOG_TIER_SEEDS: Final = range(1, 7)
+STORE: Final = "the store"
+STORE_SEEDS: Final = range(1, 121, 6)
+"""Its runs are short, so an attempt has all seeds up to the next of these."""
 ON_REAL_NODES: Final = (
     *("archive-in-a-directory", "archive-large-objects", "archive-lost-answers", "archive-refuses-keys"),
     "archive-taken-over",
@@ -59,7 +62,7 @@ _of_thread: Final = threading.local()
 
 
 class Attempt(msgspec.Struct, frozen=True):
-    """A seed, with the name of a shipped scenario, a crash test or LOG_TIER. Without a name, it draws one."""
+    """A seed, with the name of a shipped scenario, a crash test, LOG_TIER or STORE. Without one, it is drawn."""
 
     seed: int
     scenario: str = ""
@@ -79,10 +82,11 @@ class Run(msgspec.Struct, frozen=True):
 
 
 def all_attempts() -> list[Attempt]:
-    """The first seeds of each range of the swarm and of the log tier, the scenarios, and the crash tests."""
+    """The first seeds of each range of the swarm, of the store and of the log tier, the scenarios, and the crash tests."""
     shipped = [each for each in map(scenarios.find, scenarios.names()) if can_do("sim", each)]
     return [
         *(Attempt(seed) for seed in SEEDS),
+        *(Attempt(seed, STORE) for seed in STORE_SEEDS),
         *(Attempt(each.seed, each.name) for each in shipped if each.group != "mutants"),
         *(Attempt(seed, LOG_TIER) for seed in LOG_TIER_SEEDS),
         *(Attempt(1, name) for name in (*_CRASHED, ROT)),
@@ -169,6 +173,8 @@ def _findings(attempt: Attempt, keep: Path) -> Sequence[str]:
         return _rot(attempt)
     if attempt.scenario == LOG_TIER:
         return log_tier_command.try_seed(attempt.seed, RunPlaces(keep / "run")).found
+    if attempt.scenario == STORE:
+        return store_command.try_seeds(range(attempt.seed, attempt.seed + STORE_SEEDS.step))[-1].found
     return _simulate(attempt, keep)
 
 

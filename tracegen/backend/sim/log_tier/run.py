@@ -19,8 +19,7 @@ from impl.model import Head
 from impl.protocol.change import NO_CONDITION, Change, Condition, apply
 from tracegen.backend.sim.log_tier.world import NODES, World
 from tracegen.backend.sim.logs import quiet_logs
-from tracegen.backend.sim.loop import SimLoop, Stuck
-from tracegen.backend.sim.session import no_collection
+from tracegen.backend.sim.loop import SimLoop, Stuck, no_collection
 from tracegen.places import RunPlaces
 
 MANIFEST: Final = "spec/logtiering/manifest.toml"

@@ -1,0 +1,181 @@
+"""What a store owes, given the calls that it has got and those that it has answered. Disks go by their directories."""
+
+from collections import Counter, defaultdict
+from collections.abc import Hashable, Iterable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from impl.model import Ballot, Register, slot_of
+from impl.protocol.acceptor import Step
+
+TIERED: Final = "tiered/"
+PATHS: Final = tuple(
+    f"{start}{name}" for start in ("a", "a/", TIERED) for name in ("1", "10", "2/x", 'é"%', "z.rec", "\U0001f600")
+)
+"""Some continue others, and some need escaping in JSON or in a file's name."""
+
+
+class Floor(NamedTuple):
+    """What is known of a path without a row."""
+
+    round: int = 0
+    generation: int = 0
+
+    @classmethod
+    def of(cls, register: Register) -> "Floor":
+        return cls(register.promised.round, register.head.generation if register.head else 0)
+
+    def covers(self, other: "Floor") -> bool:
+        return self.round >= other.round and self.generation >= other.generation
+
+    def raised(self, other: "Floor") -> "Floor":
+        return Floor(max(self.round, other.round), max(self.generation, other.generation))
+
+
+@dataclass(eq=False)
+class Job:
+    """A call of `apply`. It has a `step` once that is decided; `found` is None then if it recovers a lost row."""
+
+    path: str
+    directory: Path
+    found: Register | None = None
+    step: Step | None = None
+
+
+class Numbers:
+    """Numbers that never fall. Each is at least what a disk has acknowledged, and at most what was asked for."""
+
+    def __init__(self) -> None:
+        self.asked: Counter[Hashable] = Counter()
+        self.acknowledged: defaultdict[Path, Counter[Hashable]] = defaultdict(Counter)
+
+    def ask(self, key: Hashable, value: int) -> None:
+        self.asked[key] = max(self.asked[key], value)
+
+    def acknowledge(self, directories: Iterable[Path], key: Hashable, value: int) -> None:
+        for kept in (self.acknowledged[directory] for directory in directories):
+            kept[key] = max(kept[key], value)
+
+    def least(self, directories: Iterable[Path], key: Hashable) -> int:
+        return max((self.acknowledged[directory][key] for directory in directories), default=0)
+
+    def possible(self, directories: Iterable[Path], key: Hashable) -> range:
+        return range(self.least(directories, key), self.asked[key] + 1)
+
+    def forget(self, key: Hashable) -> None:
+        for kept in (self.asked, *self.acknowledged.values()):
+            kept[key] = 0
+
+
+class Model:
+    """`found` has a line for each broken promise."""
+
+    def __init__(self, total_slots: int) -> None:
+        self.found: list[str] = []
+        self.counts: Counter[str] = Counter()
+        self.total_slots = total_slots
+        self.history: dict[str, list[Register | None]] = {path: [None] for path in PATHS}
+        """The acknowledged rows of each path; None while it has none."""
+        self.least_floors: defaultdict[int, Floor] = defaultdict(Floor)
+        self.most_floors: defaultdict[int, Floor] = defaultdict(Floor)
+        self.path_floors: defaultdict[str, Floor] = defaultdict(Floor)
+        """Until the next start, the cache may still have a path as it was before its neighbours were forgotten."""
+        self.behind: set[int] = set()
+        self.numbers = Numbers()
+        self.agreed: set[tuple[str, Ballot]] = set()
+        self.perhaps_agreed: set[tuple[str, Ballot]] = set()
+        self.rotten: set[str] = set()
+        """The paths whose rows were damaged, and not written since."""
+        self.in_doubt: dict[bytes, Job | dict[int, Register]] = {}
+        """By its event, each step and each catching up that may be on a disk, though it is not acknowledged."""
+        self._round = 0
+
+    def expect(self, holds: object, otherwise: str) -> None:
+        if not holds:
+            self.found.append(otherwise)
+
+    def expect_equal(self, what: str, found: object, owed: object) -> None:
+        if found != owed:
+            self.found.append(f"{what}: the store has {found!s:.300}, and owes {owed!s:.300}")
+
+    def slot_of(self, path: str) -> int:
+        return slot_of(path, self.total_slots)
+
+    def new_ballot(self) -> Ballot:
+        """One above all earlier ones."""
+        self._round += 1
+        return Ballot(self._round, f"n{1 + self._round % 3}")
+
+    @property
+    def rows(self) -> dict[str, Register]:
+        return {path: row for path in sorted(PATHS) if (row := self.history[path][-1]) is not None}
+
+    @property
+    def progress(self) -> dict[str, int]:
+        """How many states each path has had."""
+        return {path: len(rows) for path, rows in self.history.items()}
+
+    def is_state(self, path: str, seen: Register, rows: Iterable[Register | None], least: Floor) -> bool:
+        """Is it one of these rows? Where there was none, it is a floor from `least` up."""
+        floor, most = Floor.of(seen), self.most_floors[self.slot_of(path)]
+        is_bare = seen == Register(seen.promised, head=seen.head) and (seen.head is None or seen.head.is_vacant)
+        is_floor = is_bare and most.covers(floor) and (floor.covers(least) or floor.covers(self.path_floors[path]))
+        return any(is_floor if row is None else seen == row for row in rows)
+
+    def commit(self, job: Job, least: Floor) -> None:
+        """A step is on the disk, and must have been decided on the state that the one before it has left."""
+        assert job.step is not None
+        path, step, rows = job.path, job.step, self.history[job.path]
+        if job.found is not None and not self.is_state(path, job.found, rows[-1:], least):
+            self.found.append(f"a step of {path!r} was decided on {job.found!s:.200}, after {rows[-1]!s:.200}")
+        if not step.taken:
+            return
+        rows.append(None if step.forgets else step.register)
+        self.rotten.discard(path)
+        if step.forgets:
+            slot = self.slot_of(path)
+            self.path_floors[path] = Floor.of(step.register)
+            self.least_floors[slot] = self.least_floors[slot].raised(self.path_floors[path])
+
+    def ask_floors(self, floors: dict[int, Register]) -> None:
+        for slot, floor in floors.items():
+            self.most_floors[slot] = self.most_floors[slot].raised(Floor.of(floor))
+
+    def raise_floors(self, floors: dict[int, Register], since: Mapping[str, int]) -> None:
+        """`since` is the `progress` when they were asked for. A path that was forgotten meanwhile has its own floor."""
+        for slot, floor in floors.items():
+            self.least_floors[slot] = self.least_floors[slot].raised(Floor.of(floor))
+        for path in PATHS:
+            if self.slot_of(path) in floors and since.get(path) == len(self.history[path]):
+                self.path_floors[path] = self.path_floors[path].raised(Floor.of(floors[self.slot_of(path)]))
+
+    def take_effect(self, event: bytes) -> Job | None:
+        """An event is on a disk, and so is what was committed with it. If that is a step, it is returned."""
+        match self.in_doubt.pop(event, None):
+            case None:
+                self.found.append(f"a disk has the event {event!r} of a step that was refused, or has it twice")
+            case Job() as job:
+                return job
+            case floors:
+                self.raise_floors(floors, self.progress)
+                self.behind -= floors.keys()
+        return None
+
+    def restart(self, committed: Iterable[bytes]) -> None:
+        """The disks have these events beyond those of the trace."""
+        for event in committed:
+            if (job := self.take_effect(event)) is not None:
+                self.commit(job, Floor())
+            self.counts["unanswered commits"] += 1
+        self.path_floors.update({path: self.least_floors[self.slot_of(path)] for path in PATHS})
+
+    def lose(self, directory: Path, slots: Iterable[int]) -> None:
+        """A disk with these slots is replaced by an empty one."""
+        self.numbers.acknowledged.pop(directory, None)
+        for slot in slots:
+            self.behind.add(slot)
+            self.least_floors[slot] = self.most_floors[slot] = Floor()
+            for path in (path for path in PATHS if self.slot_of(path) == slot):
+                self.history[path].append(None)
+                self.rotten.discard(path)
