@@ -104,7 +104,7 @@ class QueryAudit:
     async def scans(self, fresh: Mapping[str, Ballot], ignored: Collection[str] = ()) -> AsyncIterator[Answered]:
         """Each kind of scan, in a random order. Nothing is judged of the `ignored` paths."""
         path = self._chance.choice([*self._rows, ABSENT])
-        prefix = path[: self._chance.choice((0, path.find("/") + 1, len(path) - 1))]
+        prefix = path[: self._chance.choice((0, 0, path.find("/") + 1, len(path) - 1, len(path)))]
         rows = {path: each for path, each in self._rows.items() if path.startswith(prefix) and path not in ignored}
         for scan in self._chance.sample(SCANS, len(SCANS)):
             pages = await self._scan(prefix, scan)

@@ -6,11 +6,13 @@ one than was promised. Workloads are also killed and go on, and some recoveries 
 
 import random
 from collections.abc import Callable, Iterator
+from itertools import chain, groupby, product
+from operator import attrgetter
 from typing import Final, NamedTuple, Protocol
 
 from impl.logtier.log.face import BLIND, Proposal
 from impl.logtier.log.file import Contents
-from impl.storage.log.engine import Engine, Row
+from impl.storage.log.engine import Engine, Row, erase
 from impl.storage.log.files import Corrupt, Files
 from impl.storage.log.pager import Layout, Pager
 from tracegen.backend.sim.crash.memory_files import MemoryFiles
@@ -20,7 +22,9 @@ STEPS: Final = 14
 RECOVERIES_CRASHED: Final = 0.01
 """The share of recoveries that are crashed, too."""
 PAGES: Final = 5
-KEYS: Final = "abc"
+KEYS: Final = ("a", "ab", "c" * 40)
+VALUE_BYTES: Final = (0, 90, 960, 1500)
+FLIPS: Final = 60
 _LAYOUT: Final = Layout(page_bytes=1024, file_pages=2, pool_bytes=3072, segment_bytes=3000)
 FAILURES: Final = (Corrupt, AssertionError, OSError, ValueError)
 
@@ -34,23 +38,29 @@ class Witnessed(Files, Protocol):
 
 
 class Subject(NamedTuple):
-    """What is crashed. `work` returns what `recover` may find after each of its steps."""
+    """What is crashed. `work` returns what `recover` may find after each of its steps.
+
+    After bit rot, a recovery is refused, or finds an earlier state. The only copy may have lost just its last step,
+    which looks as if a crash had torn it.
+    """
 
     name: str
     work: Callable[[Witnessed, random.Random], list[object]]
     recover: Recover
+    is_only_copy: bool = False
 
 
 def try_crashes(seed: int) -> tuple[int, list[str]]:
     """How many distinct states were recovered, and what was wrong with the first that failed."""
     chance, count = random.Random(f"{seed}/crashes"), 0
-    for name, workload, recover in SUBJECTS:
+    for name, workload, recover, is_only_copy in SUBJECTS:
         files = MemoryFiles()
         try:
             expected = workload(files, chance)
         except FAILURES as error:
             return count, [f"the {name} fails without a power cut: {error!r}"]
-        for fault in _faults(files, recover, expected, chance):
+        after_rot = [state for state, _ in groupby(expected)][-2:] if is_only_copy else expected
+        for fault in chain(_faults(files, recover, expected, chance), _rot(files, recover, after_rot, chance)):
             count += 1
             if fault:
                 return count, [f"the {name} {fault}"]
@@ -76,6 +86,19 @@ def _faults(
         if chance is not None and chance.random() < RECOVERIES_CRASHED:
             for fault in _faults(left, recover, expected[crash.answers :], None):
                 yield fault and f"{fault}, in the recovery {where}"
+
+
+def _rot(files: MemoryFiles, recover: Recover, expected: list[object], chance: random.Random) -> Iterator[str]:
+    """For each of some flipped bits, what is wrong with the recovery, or an empty text."""
+    for _ in range(FLIPS):
+        left = MemoryFiles({name: files.read(name, 0, files.size_bytes(name)) for name in files.names()})
+        left.rot(chance)
+        try:
+            yield "" if recover(left) in expected else "has lost or changed commits after bit rot, and does not say so"
+        except Corrupt:
+            yield ""
+        except FAILURES as error:
+            yield f"fails after bit rot with {error!r}"
 
 
 def _pager_works(files: Witnessed, chance: random.Random) -> list[object]:
@@ -118,33 +141,110 @@ def _pager_holds(files: Files) -> object:
         return None  # right only until all pages are allocated
 
 
-def _engine_works(files: Witnessed, chance: random.Random) -> list[object]:
-    """Applies and purges entries that span pages; in some runs each commit is synced."""
+class _Heap:
+    """What an engine must hold: `rows` are all that were applied, and `kept` the versions in its heap, in order."""
+
+    def __init__(self) -> None:
+        self.rows: list[Row] = []
+        self.kept: list[Row] = []
+        self.purged = 0
+
+    def purge(self, archived: int) -> None:
+        stayed = []
+        while self.kept and self.kept[0].seq <= archived:
+            row = self.kept.pop(0)
+            self.purged = max(self.purged, row.seq)
+            stayed += [row] if _stays(row.key) and all(other.key != row.key for other in self.kept) else []
+        self.kept += stayed
+
+    @property
+    def held(self) -> object:
+        newest = {row.key: row for row in self.kept}
+        return self.purged, self.rows[self.purged :], sorted(newest.values(), key=attrgetter("key"))
+
+
+def _stays(key: str) -> bool:
+    return key == KEYS[0]
+
+
+def _engine_works(files: Witnessed, chance: random.Random, steps: int = STEPS) -> list[object]:
+    """Applies, purges and takes back entries that span pages; in some runs each commit is synced."""
     layout = Layout(1024, 2, 3072, 3000, syncs_commits=chance.random() < 0.5)
-    engine, rows, purged = Engine(files, layout), list[Row](), 0
-    expected: list[object] = [(0, [])]
-    for _ in range(STEPS):
-        what = chance.choices(("apply", "purge", "checkpoint", "kill"), (6, 3, 1, 1))[0]
+    engine, heap = Engine(files, layout), _Heap()
+    expected = [heap.held]
+    for _ in range(steps):
+        what = chance.choices(("apply", "purge", "keep", "checkpoint", "kill"), (6, 3, 2, 1, 1))[0]
         if what == "apply":
-            seqs = range(len(rows) + 1, len(rows) + chance.randint(2, 4))
-            rows += [Row(chance.choice(KEYS), seq, seq, chance.randbytes(chance.choice((0, 90, 1500)))) for seq in seqs]
-            engine.apply(rows)
+            seqs = range(len(heap.rows) + 1, len(heap.rows) + chance.randint(2, 4))
+            new = [Row(chance.choice(KEYS), seq, seq, chance.randbytes(chance.choice(VALUE_BYTES))) for seq in seqs]
+            heap.rows, heap.kept = heap.rows + new, heap.kept + new
+            engine.apply(heap.rows)
         elif what == "purge":
-            purged = chance.randint(purged, len(rows))
-            engine.purge(purged, 0, lambda key: False)
+            heap.purge(archived := chance.choice((len(heap.rows), chance.randint(heap.purged, len(heap.rows)))))
+            engine.purge(archived, 0, _stays)
+        elif what == "keep":
+            _keep(engine, heap, chance)
         elif what == "checkpoint":
             engine.pager.checkpoint()
         else:
             engine = Engine(files, layout)
-        expected.append((purged, rows[purged:]))
+        expected.append(heap.held)
+        _check_engine(engine, files, heap)
         if layout.syncs_commits or what == "checkpoint":
             files.answer(len(expected) - 1)
     return expected
 
 
+def _keep(engine: Engine, heap: _Heap, chance: random.Random) -> None:
+    """Offer it the newest purged version of each key; sometimes as looked up before the last purge."""
+    offered, is_stale = list({row.key: row for row in heap.rows[: heap.purged]}.values()), chance.random() < 0.3
+    taken = [row for row in offered if not is_stale and all(other.key != row.key for other in heap.kept)]
+    heap.kept += taken
+    assert engine.keep(offered, heap.purged - is_stale) == taken, "it takes back what it lacks, unless that is stale"
+
+
+def _check_engine(engine: Engine, files: Files, heap: _Heap) -> None:
+    assert _held_by(engine) == heap.held, "it holds what was applied and not purged"
+    for key, at in product(KEYS, range(heap.purged, len(heap.rows) + 1)):
+        newest = next((row for row in reversed(heap.kept) if row.key == key and row.seq <= at), None)
+        assert engine.read(key, at) == newest, "a read finds the newest version up to its sequence number"
+        assert list(engine.scan(key, "", at))[:1] == [newest] or newest is None, "a scan finds its prefix itself"
+        assert all(row.key > key for row in engine.scan("", key, at)), "a scan begins after its key"
+    size_bytes = sum(len(row.value) for row in heap.rows[heap.purged :])
+    assert size_bytes <= engine.bytes_above(0) <= engine.state.size_bytes, "it counts the bytes of its entries"
+    assert engine.pager.pool.size_bytes <= _LAYOUT.pool_bytes, "its pool keeps to its budget"
+    file_bytes = engine.pager.pool.content_bytes * _LAYOUT.file_pages
+    page_files = sum(name.startswith("pages-") for name in files.names())
+    assert page_files <= engine.state.size_bytes // file_bytes + 3, "the files of purged pages are deleted"
+
+
+def _held_by(engine: Engine) -> object:
+    purged, applied = engine.state.purged, engine.state.applied
+    return purged, list(engine.entries(purged, applied)), list(engine.scan("", "", applied))
+
+
 def _engine_holds(files: Files) -> object:
+    return _held_by(Engine(files, _LAYOUT))
+
+
+def _erasure_works(files: Witnessed, chance: random.Random) -> list[object]:
+    """An engine that is being erased is what it was, or is found corrupt; afterwards it is empty for good."""
+    expected = _engine_works(files, chance, STEPS // 3)
     engine = Engine(files, _LAYOUT)
-    return engine.state.purged, list(engine.entries(engine.state.purged, engine.state.applied))
+    for _ in range(3):
+        engine.pager.checkpoint()
+    assert engine.pager.wal.segments == 1, "checkpoints delete the WAL that is not needed"
+    files.answer(len(expected) - 1)
+    erase(files)
+    files.answer(len(expected) + 1)
+    return [*expected, None, _Heap().held]
+
+
+def _erasure_leaves(files: Files) -> object:
+    try:
+        return _engine_holds(files)
+    except Corrupt:
+        return None
 
 
 def _log_works(files: Witnessed, chance: random.Random) -> list[object]:
@@ -177,5 +277,6 @@ def _log_holds(files: Files) -> object:
 SUBJECTS: Final = (
     Subject("pager", _pager_works, _pager_holds),
     Subject("engine", _engine_works, _engine_holds),
-    Subject("file log", _log_works, _log_holds),
+    Subject("erased engine", _erasure_works, _erasure_leaves),
+    Subject("file log", _log_works, _log_holds, is_only_copy=True),
 )

@@ -3,15 +3,27 @@
 import random
 from collections.abc import Awaitable
 from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import apsw
 
 from impl.errors import AmberioError, DiskFailed, NotReady
 from impl.model import Register
 from impl.storage.digests import digest_of
 from impl.storage.listing import deletion_of
+from impl.storage.sqlite.database import WAL_PAGES_MAX
+from impl.storage.sqlite.engine import Sqlite
+from impl.storage.sqlite.pages import PAGE_BYTES
 from tracegen.backend.sim.inside import Row
 from tracegen.backend.sim.query_audit import QueryAudit
+from tracegen.backend.sim.space import TOTAL_BYTES
 from tracegen.backend.sim.store.machine import Process
 from tracegen.backend.sim.store.model import PATHS, TIERED, Floor
+from tracegen.backend.sim.vfs import SimDisk
+
+SHORT_LOG_PAGES: Final = TOTAL_BYTES // 32 // PAGE_BYTES
+"""A quarter of the reserve, which is an eighth of the disk."""
 
 
 async def audit(process: Process, cache_bytes: int, chance: random.Random) -> None:
@@ -49,6 +61,17 @@ async def audit_beside_rot(process: Process, chance: random.Random) -> None:
             process.explain(error)
     if is_only_copy:
         await process.store.scan("", None, len(PATHS))
+
+
+def audit_log(process: Process, disk: SimDisk, directory: Path, *, is_short: bool) -> None:
+    """Call it when the store has been idle for a while."""
+    engine = process.each[directory].engine
+    if isinstance(engine, Sqlite):
+        pages, copied = engine.connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_NOOP)
+        pages_max = min(disk.log_pages_max or WAL_PAGES_MAX, SHORT_LOG_PAGES if is_short else WAL_PAGES_MAX)
+        process.model.expect(pages - copied <= pages_max, f"{pages - copied} pages of the log are not copied back")
+    else:
+        process.model.expect(not any(disk.files("/files/journal/")), "the journal of an idle disk is not empty")
 
 
 def _queries(process: Process, rows: dict[str, Register], chance: random.Random) -> QueryAudit:

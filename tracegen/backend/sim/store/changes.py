@@ -14,6 +14,8 @@ KINDS: Final[dict[Kind, int]] = {
 }
 """How often each is drawn."""
 BODY_BYTES: Final = (0, 10, 10, 3000, 9000)
+TYPE_BYTES: Final = (0,) * 20 + (5000, 9000)
+"""Lists read long heads in other ways."""
 OLDER_MAX: Final = 4
 
 
@@ -46,6 +48,7 @@ def _written(kind: Kind, found: Register, ballot: Ballot, chance: random.Random)
     if kind != "delete":
         older = tuple(replace(version, body=None) for version in versions)
         version_id = 0 if kind == "put" else generation
-        versions = (*older, Version(version_id, not etag, etag, size_bytes, "text/plain", at_ms, body, parts, ()))
+        content_type = "text/plain".ljust(chance.choice(TYPE_BYTES), "n")
+        versions = (*older, Version(version_id, not etag, etag, size_bytes, content_type, at_ms, body, parts, ()))
     applied = Applied(f"w{ballot.round}", generation, etag, size_bytes, not etag)
     return Register(ballot, ballot, head_of(generation, versions, (applied,), at_ms), found.archived, found.is_settled)

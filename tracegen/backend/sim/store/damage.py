@@ -9,18 +9,21 @@ from typing import Final
 
 from impl.errors import ConfigError, Damaged
 from impl.storage.engine import Loaded
-from impl.storage.engines import Opening, open_engine
+from impl.storage.engines import Opening, move_aside, open_engine
 from impl.storage.files import name_of
 from impl.storage.keyvalue.records import REGISTERS
+from impl.storage.layout import DATABASE
 from impl.storage.memory import Budget
 from impl.storage.sqlite.engine import Sqlite
-from tracegen.backend.sim.rotting import flipped
+from tracegen.backend.sim.rotting import flipped, page_of
 from tracegen.backend.sim.store.machine import Machine, Process, Setup
 from tracegen.backend.sim.store.model import PATHS, Model
 
 COLUMNS: Final = ("head", "body", "checksum", "path_checksum", "body_checksum", "promised_round")
 COPIES: Final = ("summary", "summary_checksum", "entry_checksum")
 """Columns that only save work: nothing is lost with them."""
+INDEXES: Final = ("objects", "fresh_deletions", "agreed", "markers", "unshipped", "unsettled", "set_aside")
+SMALL_TABLES: Final = ("node", "floors", "lives", "behind", "disks", "events")
 
 
 def rot_rows(machine: Machine, process: Process, chance: random.Random) -> None:
@@ -51,6 +54,22 @@ def _rot_column(engine: Sqlite, path: str, chance: random.Random) -> bool:
     return bool(found) and column in COLUMNS
 
 
+def rot_page(machine: Machine, process: Process, chance: random.Random) -> None:
+    """The first page of an index rots, which loses nothing, or that of the registers. Call it at rest."""
+    model, directory = process.model, chance.choice(list(process.each))
+    if not isinstance(engine := process.each[directory].engine, Sqlite):
+        return
+    engine.free_space()  # the log may have the page, too
+    table = chance.choice(("registers", chance.choice(INDEXES)))
+    machine.disks[directory].rot_page(engine.place, page_of(engine.connection, table))
+    model.has_rotten_page = True
+    for path, row in model.rows.items() if table == "registers" else ():
+        if process.directory_of(path) == directory:
+            model.rotten.add(path)
+            model.agreed.discard((path, row.accepted))
+    model.counts["rotten pages"] += 1
+
+
 def try_wrong_disks(machine: Machine, model: Model, chance: random.Random) -> None:
     """With any of these configurations, slots would move, or go back in time. Call it between two incarnations."""
     what, setup = chance.choice(list(_wrong_setups(machine)))
@@ -76,6 +95,30 @@ def _wrong_setups(machine: Machine) -> Iterator[tuple[str, Setup]]:
         yield "one disk twice", exchanging(first, machine.new_disk(like=others[0]))
     if machine.retired is not None:
         yield "a disk that was replaced", exchanging(machine.retired[1], machine.retired[0])
+
+
+def try_damaged_table(machine: Machine, model: Model, chance: random.Random) -> None:
+    """A page of one of SQLite's small tables rots, on a copy of a disk. Nobody knows then what is missing."""
+    directory, table = machine.new_disk(like=chance.choice(list(machine.setup.weights))), chance.choice(SMALL_TABLES)
+    setup, disk = Setup("sqlite", {directory: 1.0}), machine.disks[directory]
+    with closing(Sqlite(directory / DATABASE, vfs=disk.vfs)) as engine:
+        page = page_of(engine.connection, table)
+    disk.rot_page(engine.place, page)
+    with suppress(Damaged), ExitStack() as undo:
+        machine.open(setup, Budget(0), undo)
+        model.found.append(f"the store opens, though its table {table} has rotted")
+    _set_aside(machine, model, setup)
+
+
+def _set_aside(machine: Machine, model: Model, setup: Setup) -> None:
+    """What a node does with a damaged disk; it then begins as on an empty one."""
+    (directory,) = setup.weights
+    kept = move_aside(setup.engine, directory, "damaged", machine.disks[directory])
+    model.expect(any(machine.disks[directory].files(str(kept))), f"nothing is kept in {kept}")
+    with ExitStack() as undo:
+        is_empty = not machine.open(setup, Budget(0), undo)[directory].claim().is_used
+        model.expect(is_empty, "a disk is not empty after its data was set aside")
+    model.counts["damaged disks"] += 1
 
 
 def try_damaged_files(machine: Machine, model: Model, earlier: Mapping[str, bytes], chance: random.Random) -> None:
@@ -104,7 +147,7 @@ def try_damaged_files(machine: Machine, model: Model, earlier: Mapping[str, byte
         lost = [key for key, value in found.items() if value is None]
         model.expect(len(lost) <= 1, f"{lost} are lost with one file")
         model.expect_equal(f"what is read when {name} is {how}", found, owed | dict.fromkeys(owed.keys() & lost))
-    model.counts["damaged files"] += 1
+    _set_aside(machine, model, Setup("files", {damaged: 1.0}))
 
 
 def _contents(machine: Machine, directory: Path) -> dict[str, object]:

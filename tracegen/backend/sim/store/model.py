@@ -87,6 +87,7 @@ class Model:
         self.perhaps_agreed: set[tuple[str, Ballot]] = set()
         self.rotten: set[str] = set()
         """The paths whose rows were damaged, and not written since."""
+        self.has_rotten_page = False
         self.in_doubt: dict[bytes, Job | dict[int, Register]] = {}
         """By its event, each step and each catching up that may be on a disk, though it is not acknowledged."""
         self._round = 0

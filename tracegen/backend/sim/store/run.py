@@ -12,7 +12,7 @@ import msgspec
 from tracegen.backend.sim.logs import quiet_logs
 from tracegen.backend.sim.loop import OWNER, Owner, SimLoop, no_collection
 from tracegen.backend.sim.small_limits import changed_limits, short_scans, small_limits
-from tracegen.backend.sim.store.damage import try_damaged_files, try_wrong_disks
+from tracegen.backend.sim.store.damage import try_damaged_files, try_damaged_table, try_wrong_disks
 from tracegen.backend.sim.store.machine import Killed, Machine
 from tracegen.backend.sim.store.model import Model
 from tracegen.backend.sim.store.parts import Bodies
@@ -135,11 +135,13 @@ class _Run:
         if machine.setup.engine == "memory":
             self._bodies.lose(lambda slot: True)
             return
-        if process.full:
+        if process.full or self.model.has_rotten_page:
             return
         if machine.setup.engine == "files" and not self.model.rotten:
             try_damaged_files(machine, self.model, self._earlier, chance)
             self._earlier = {name: content for at in process.each for name, content in machine.disks[at].files()}
+        if machine.setup.engine == "sqlite" and chance.random() < 0.2:
+            try_damaged_table(machine, self.model, chance)
         try_wrong_disks(machine, self.model, chance)
         machine.shuffle()
         if chance.random() < 0.3:

@@ -7,8 +7,10 @@ from pathlib import Path
 from typing import Final
 
 from impl.errors import DiskFull
-from tracegen.backend.sim.store.audit import audit, audit_beside_rot, expect_refused
-from tracegen.backend.sim.store.damage import rot_rows
+from impl.storage.files import CHECKPOINT_S
+from tracegen.backend.sim.store.audit import audit, audit_beside_rot, audit_log, expect_refused
+from tracegen.backend.sim.store.changes import Kind
+from tracegen.backend.sim.store.damage import rot_page, rot_rows
 from tracegen.backend.sim.store.machine import Machine, Process
 from tracegen.backend.sim.store.marks import Marks
 from tracegen.backend.sim.store.model import PATHS
@@ -25,7 +27,12 @@ ROUND_S: Final = 0.04
 ROOM_BYTES: Final = (0, 0, 5000, 40_000)
 DELETES: Final = 30
 """On a full disk: together they write more than its reserve."""
+FAILING_TICKS: Final = 200
+"""A failing disk is looked at so often in a round, so that it may work again after a single error."""
+SHORT_BYTES: Final = 3 * 1024 * 1024
+"""Enough for a round, if the engine's log stays short."""
 SCRUB_ROWS: Final = 5
+SCRUB_PAGES: Final = 16
 
 
 class Session:
@@ -51,13 +58,13 @@ class Session:
         """Check what the last incarnation has left."""
         if self.process.full:
             await self._make_room()
-        if self._model.rotten:
+        if self._model.rotten or self._model.has_rotten_page:
             await self._beside_rot()
         await self._audit()
 
     async def play(self) -> bool:
         """One round. False if a disk has failed, so that the node must restart."""
-        rounds = (self.load, self._fill, self._fill, self._delete_when_full, self._rot, self._fail)
+        rounds = (self._work, self._fill, self._fill, self._delete_when_full, self._rot, self._fail, self._fail)
         if self._chance.random() < 0.5:
             self._marks.fall_due()
         await self._chance.choice(rounds)()
@@ -105,6 +112,20 @@ class Session:
 
     # -- full disks
 
+    async def _work(self) -> None:
+        """An engine's log is bounded, and more tightly when space is short."""
+        process, is_short = self.process, self._chance.random() < 0.5
+        for directory in process.each if is_short else ():
+            self._machine.disks[directory].leave_room(SHORT_BYTES)
+        await process.room.look()
+        self._model.expect_equal("the full disks, while there is room", process.room.full, set())
+        await self.load()
+        await self._records.remember()  # a checkpoint that has failed is tried again after the next commit
+        await asyncio.sleep(2 * CHECKPOINT_S)
+        for directory in process.each:
+            audit_log(process, self._machine.disks[directory], directory, is_short=is_short)
+            self._machine.disks[directory].leave_room(None)
+
     async def _fill(self) -> None:
         async def fill() -> None:
             await asyncio.sleep(self._chance.uniform(0, ROUND_S / 2))
@@ -122,16 +143,24 @@ class Session:
         self._model.expect_equal("the full disks", process.room.full, set(process.store.health))
         for _ in range(DELETES):
             paths = self._chance.choices(PATHS, k=3)
-            *_, refusal = await asyncio.gather(*map(self._registers.begin, paths, ("put", "put", "delete")))
-            self._model.expect(not isinstance(refusal, DiskFull), "a full disk refuses a delete")
+            unwritten = [path for path, rows in self._model.history.items() if rows == [None]]
+            paths[-1] = self._chance.choice(unwritten or PATHS)
+            kinds: tuple[Kind, ...] = ("put", "put", self._chance.choice(("delete", "delete", "forget", "refuse")))
+            *_, refusal = await asyncio.gather(*map(self._registers.begin, paths, kinds))
+            self._model.expect(not isinstance(refusal, DiskFull), f"a full disk refuses a step of the kind {kinds[-1]}")
+            for directory in process.each:
+                has_room = process.room.has_room_for_parts(directory)
+                is_short = self._machine.spaces[directory].is_short
+                self._model.expect(not (has_room and is_short), "parts may take the space of the reserve")
         await self._make_room()
 
     def leave_room(self, directory: Path, room_bytes: int) -> None:
         """Other programs take the free space of a disk, but for this much."""
         self.process.full.add(directory)
         if self._machine.setup.engine == "memory":
-            self._ballast_bytes = self.process.budget.free_bytes() - room_bytes
-            self.process.budget.take(self._ballast_bytes)
+            taken_bytes = self.process.budget.free_bytes() - room_bytes
+            self.process.budget.take(taken_bytes)
+            self._ballast_bytes += taken_bytes
         else:
             self._machine.disks[directory].leave_room(room_bytes)
 
@@ -143,6 +172,7 @@ class Session:
         for directory in process.full:
             self._machine.disks[directory].leave_room(None)
         process.full.clear()
+        self._model.expect(all(map(process.room.has_room_for_parts, process.each)), "there is room, but not for parts")
         await process.room.look()
         self._model.expect_equal("the full disks, once there is room", process.room.full, set())
         is_short = any(self._machine.spaces[directory].is_short for directory in process.each)
@@ -158,13 +188,18 @@ class Session:
             await asyncio.sleep(self._chance.uniform(0, ROUND_S))
             self.process.failing.add(directory)
             disk.is_failing = self._machine.setup.engine != "memory"
-            await asyncio.sleep(self._chance.uniform(0, ROUND_S / 4))
+            last = disk.refusals + self._chance.choice((1, 1, 5))
+            for _ in range(FAILING_TICKS):
+                await asyncio.sleep(ROUND_S / FAILING_TICKS)
+                if disk.refusals >= last:
+                    break
             disk.is_failing = False
 
         await asyncio.gather(self.load(), fail())
 
     def rot(self) -> None:
-        rot_rows(self._machine, self.process, self._chance)
+        """Call it at rest."""
+        self._chance.choice((rot_rows, rot_rows, rot_page))(self._machine, self.process, self._chance)
 
     async def _rot(self) -> None:
         self.rot()
@@ -175,6 +210,10 @@ class Session:
         await audit_beside_rot(self.process, self._chance)
         if self._chance.random() < 0.5:
             await self.load()
+        first = 0
+        while pages := await self.process.store.check_file(first, SCRUB_PAGES):
+            first += pages
+        self._model.has_rotten_page = False
         after: str | None = ""
         while after is not None:
             after = (await self.process.store.check_page(after, SCRUB_ROWS)).next_after
@@ -184,3 +223,4 @@ class Session:
         self._model.expect(self._model.rotten.isdisjoint(self._registers.reported), "a lost row cannot be recovered")
         self._model.rotten.clear()
         self._registers.reported.clear()
+        await asyncio.sleep(ROUND_S)  # after a rebuild, the digests are counted again
