@@ -63,10 +63,9 @@ def rot_page(machine: Machine, process: Process, chance: random.Random) -> None:
     table = chance.choice(("registers", chance.choice(INDEXES)))
     machine.disks[directory].rot_page(engine.place, page_of(engine.connection, table))
     model.has_rotten_page = True
-    for path, row in model.rows.items() if table == "registers" else ():
-        if process.directory_of(path) == directory:
-            model.rotten.add(path)
-            model.agreed.discard((path, row.accepted))
+    if table == "registers":
+        model.rotten |= {path for path in PATHS if process.directory_of(path) == directory}
+        model.agreed = {(path, ballot) for path, ballot in model.agreed if path not in model.rotten}
     model.counts["rotten pages"] += 1
 
 

@@ -1,7 +1,7 @@
 """What a store owes, given the calls that it has got and those that it has answered. Disks go by their directories."""
 
 from collections import Counter, defaultdict
-from collections.abc import Hashable, Iterable, Mapping
+from collections.abc import Hashable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -90,6 +90,8 @@ class Model:
         self.has_rotten_page = False
         self.in_doubt: dict[bytes, Job | dict[int, Register]] = {}
         """By its event, each step and each catching up that may be on a disk, though it is not acknowledged."""
+        self._forgotten: set[str] = set()
+        """In this incarnation. The store may still know what these have promised themselves, and need no floor."""
         self._round = 0
 
     def expect(self, holds: object, otherwise: str) -> None:
@@ -112,11 +114,6 @@ class Model:
     def rows(self) -> dict[str, Register]:
         return {path: row for path in sorted(PATHS) if (row := self.history[path][-1]) is not None}
 
-    @property
-    def progress(self) -> dict[str, int]:
-        """How many states each path has had."""
-        return {path: len(rows) for path, rows in self.history.items()}
-
     def is_state(self, path: str, seen: Register, rows: Iterable[Register | None], least: Floor) -> bool:
         """Is it one of these rows? Where there was none, it is a floor from `least` up."""
         floor, most = Floor.of(seen), self.most_floors[self.slot_of(path)]
@@ -133,9 +130,11 @@ class Model:
         if not step.taken:
             return
         rows.append(None if step.forgets else step.register)
-        self.rotten.discard(path)
+        if not self.has_rotten_page:
+            self.rotten.discard(path)
         if step.forgets:
             slot = self.slot_of(path)
+            self._forgotten.add(path)
             self.path_floors[path] = Floor.of(step.register)
             self.least_floors[slot] = self.least_floors[slot].raised(self.path_floors[path])
 
@@ -143,12 +142,11 @@ class Model:
         for slot, floor in floors.items():
             self.most_floors[slot] = self.most_floors[slot].raised(Floor.of(floor))
 
-    def raise_floors(self, floors: dict[int, Register], since: Mapping[str, int]) -> None:
-        """`since` is the `progress` when they were asked for. A path that was forgotten meanwhile has its own floor."""
+    def raise_floors(self, floors: dict[int, Register]) -> None:
         for slot, floor in floors.items():
             self.least_floors[slot] = self.least_floors[slot].raised(Floor.of(floor))
         for path in PATHS:
-            if self.slot_of(path) in floors and since.get(path) == len(self.history[path]):
+            if self.slot_of(path) in floors and path not in self._forgotten:
                 self.path_floors[path] = self.path_floors[path].raised(Floor.of(floors[self.slot_of(path)]))
 
     def take_effect(self, event: bytes) -> Job | None:
@@ -159,7 +157,7 @@ class Model:
             case Job() as job:
                 return job
             case floors:
-                self.raise_floors(floors, self.progress)
+                self.raise_floors(floors)
                 self.behind -= floors.keys()
         return None
 
@@ -169,6 +167,7 @@ class Model:
             if (job := self.take_effect(event)) is not None:
                 self.commit(job, Floor())
             self.counts["unanswered commits"] += 1
+        self._forgotten.clear()
         self.path_floors.update({path: self.least_floors[self.slot_of(path)] for path in PATHS})
 
     def lose(self, directory: Path, slots: Iterable[int]) -> None:

@@ -38,10 +38,9 @@ class Records:
 
     async def raise_floors(self) -> None:
         floors, before = self._floors(range(self._model.total_slots)), list(self._registers.pending)
-        since = self._model.progress
         async with self._process.may_fail():
             await self._store.raise_floors(floors)
-            self._model.raise_floors(floors, since)
+            self._model.raise_floors(floors)
             self._registers.expect_answered([job for job in before if self._is_beside(job.directory, floors)], "a rise")
 
     async def catch_up(self) -> None:

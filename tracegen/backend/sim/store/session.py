@@ -91,7 +91,7 @@ class Session:
         await self._parts.store.close()
         async with self.process.may_fail():  # APSW passes on what a simulated disk says to the last checkpoint
             await self.process.store.close()
-        self._model.expect(not self._registers.pending, "the store is closed, and steps have no answer")
+            self._model.expect(not self._registers.pending, "the store is closed, and steps have no answer")
 
     async def _keep_calling(self, call: Callable[[], Awaitable[None]], times: int) -> None:
         for _ in range(times):
