@@ -77,7 +77,6 @@ class Acceptors(Queries):
         # registers whose rows have rotted: this node does not vote on them until they are recovered (spec: Rejoin)
         self._lost: dict[str, RegisterLost] = {}
         self._on_lost: Callable[[str], None] = lambda path: None
-        self._number = 0
         self._commits = GroupCommits(self._publish, self._refuse, self._stop_if_unknowable)
         self._rising: Rising | None = None
         self._has_committed = False
@@ -230,8 +229,7 @@ class Acceptors(Queries):
         """Queue a step for the disk."""
         step, flight = job.step, self._in_flight.get(job.path)
         if step.taken and step.event is not None and self._tracer.enabled:
-            self._number += 1
-            job.number, job.encoded = self._number, encode_event(step.event)
+            job.encoded = encode_event(step.event)
         if flight is None:
             flight = self._in_flight[job.path] = _Flight(step.register)
         flight.newest = step.register
@@ -276,7 +274,6 @@ class Acceptors(Queries):
         With `tries_again`, those that may use the reserve of the full disk are decided again, ahead of later steps.
         """
         self._stop_if_unknowable(error)
-        self._number -= sum(job.number > 0 for job in lost)  # so that events are numbered without a hole
         for flight in self._in_flight.values():
             flight.newest = None
         refused = []

@@ -54,7 +54,7 @@ def into(answer: asyncio.Future[Answer]) -> Callable[[Answer], None]:
 
 
 class Job:
-    """A step on its way to the disk. `number` is that of its durable event, 0 if it has none.
+    """A step on its way to the disk. `encoded` is its durable event, if any, and the writer gives that its `number`.
 
     A step that was not taken also waits here, behind the steps that it saw: its answer must not reveal a state before
     that state is durable.

@@ -15,7 +15,7 @@ from impl.protocol import events
 from impl.protocol.acceptor import Step
 from impl.storage import lives
 from impl.storage.digests import counted
-from impl.storage.engine import Batch, Engine, RottenPages, as_error, unless_rotten
+from impl.storage.engine import Batch, DiskState, Engine, RottenPages, as_error, unless_rotten
 from impl.storage.floors import raised_floors
 from impl.storage.registers import Acceptors
 from impl.storage.reserve import Reserve
@@ -97,18 +97,15 @@ class RegisterStore(Acceptors):
 
     async def caught_up(self, floors: Mapping[int, Register], back: events.Back) -> None:
         while self._commits.jobs:
-            await self._commits.idle()  # events are numbered in the order of their commits
+            await self._commits.idle()  # what was decided without these floors comes first
         numbered: list[tuple[int, bytes]] = []
-        if self._tracer.enabled:
-            self._number += 1
-            numbered = [(self._number, encode_event(back))]
-            self._tracer.flush()
-        try:
-            await self._ask_writer(lambda state: lives.catch_up(state, floors, numbered))
-        except AmberioError:
-            if numbered and self._number == numbered[0][0]:
-                self._number -= 1
-            raise
+
+        def change(state: DiskState) -> Batch:
+            numbered[:] = [(self._writer.last_event + 1, encode_event(back))] if self._tracer.enabled else []
+            return lives.catch_up(state, floors, numbered)
+
+        self._tracer.flush()
+        await self._ask_writer(change)
         for number, encoded in numbered:
             self._tracer.emit_durable(encoded, number, self.disk)
         self._publish_floors(floors)

@@ -47,6 +47,8 @@ class Writer:
         self._engine = engine
         self.state = state
         """As of the last commit."""
+        self.last_event = 0
+        """The number of the last committed event. Events get theirs here, so that a failed commit leaves no hole."""
         self._mend = mend
         self._spare_room = reserve
         self._is_tiered = is_tiered
@@ -111,7 +113,10 @@ class Writer:
         if not newest:
             return 0.0
         kept = [job for job in newest.values() if not job.step.forgets]
-        events = [(job.number, job.encoded) for job in group if job.number]
+        traced = [job for job in group if job.encoded]
+        for number, job in enumerate(traced, self.last_event + 1):
+            job.number = number
+        events = [(job.number, job.encoded) for job in traced]
         left = [(job.slot, job.step.register) for job in group if job.step.forgets and job.step.register.promised]
         gone = [job.path for job in newest.values() if job.step.forgets]
         numbers = {marks.OWN: mark} if mark else {}
@@ -131,6 +136,7 @@ class Writer:
     def _write(self, batch: Batch, may_use_reserve: Callable[[], bool] = lambda: True) -> float:
         commit_s = unless_rotten(lambda: self._write_where_room_is(batch, may_use_reserve), self._mend)
         self.state = self.state.after(batch)
+        self.last_event += len(batch.events)
         return commit_s
 
     def _write_where_room_is(self, batch: Batch, may_use_reserve: Callable[[], bool]) -> float:

@@ -163,7 +163,7 @@ def _rotten(row: Sequence[Any]) -> RottenRow:
     path, path_checksum, checksum, body_checksum, head, _, *plain = row
     name = path if isinstance(path, bytes) else repr(path).encode()
     is_path_right = _hash(name) == path_checksum
-    if not is_path_right and isinstance(head, bytes) and isinstance(body_checksum, bytes | None):
+    if not is_path_right and isinstance(head, bytes | None) and isinstance(body_checksum, bytes | None):
         is_path_right = _checksum(name, body_checksum, head, *plain) == checksum  # only the path's checksum has rotted
     _, _, _, accepted, accepted_node, _, _, _, unshipped_bytes, set_aside = plain
     is_ballot = isinstance(accepted, int) and isinstance(accepted_node, bytes)

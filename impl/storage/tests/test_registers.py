@@ -6,13 +6,15 @@
 import asyncio
 import threading
 from pathlib import Path
+from typing import NoReturn
 
 import pytest
 
 from impl import metrics
-from impl.errors import AmberioError, Overloaded
+from impl.errors import AmberioError, DiskFull, Overloaded
 from impl.model import VIRGIN
-from impl.storage import commits
+from impl.protocol import events
+from impl.storage import commits, lives
 from impl.storage.steps import Committed
 from impl.storage.store import RegisterStore
 from impl.storage.tests.rig import WAIT_S, Remembering, accepting, disk_stalled, opened, preparing
@@ -161,3 +163,30 @@ def test_a_step_that_waits_for_a_cold_read_is_finished_before_the_store_closes(t
 
     (committed,) = asyncio.run(story())
     assert isinstance(committed, Committed) and committed.taken
+
+
+def test_a_failed_commit_of_caught_up_slots_leaves_no_hole_in_the_numbers_of_events(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def story() -> None:
+        tracer, is_decided = Remembering(), threading.Event()
+
+        def refuse(*arguments: object) -> NoReturn:
+            is_decided.wait(WAIT_S)
+            raise DiskFull("no room")
+
+        monkeypatch.setattr(lives, "catch_up", refuse)
+        async with opened(tmp_path, tracer) as store:
+            await store.read("p")  # so that its step is decided at once
+            back = events.Back(read="q", counted=(), slots=(1,), total_slots=2)
+            catching_up = asyncio.create_task(store.caught_up({1: VIRGIN}, back))
+            await asyncio.sleep(0)
+            step = asyncio.create_task(store.apply("p", 0, accepting("p", 1)))
+            await asyncio.sleep(0)
+            is_decided.set()
+            with pytest.raises(DiskFull):
+                await catching_up
+            await step
+        assert [number for number, _ in tracer.durable] == [1]
+
+    asyncio.run(story())

@@ -179,6 +179,18 @@ def test_a_disk_on_which_a_path_has_rotted_is_out_of_service(tmp_path: Path) -> 
     asyncio.run(story())
 
 
+def test_a_rotten_checksum_of_a_path_costs_one_register_also_if_that_has_only_a_promise(tmp_path: Path) -> None:
+    async def story() -> None:
+        async with opened(tmp_path) as store:
+            await store.apply("rotten", 0, preparing("rotten", 7))
+        rot(tmp_path, "path_checksum = x'00'")
+        async with opened(tmp_path) as store:
+            assert [row.is_path_right for row in (await store.check_page("", 10)).rotten] == [True]
+            assert not store.failed.is_set()
+
+    asyncio.run(story())
+
+
 def explode(*_: Any) -> Any:
     raise ZeroDivisionError("a bug")
 
