@@ -217,11 +217,11 @@ class SimDisk:
         self._need_room(sum(map(len, chunks)))
         if self.is_broken_off():
             return
+        self.give_room(len(self._files.get(str(file), SimFile()).content))
         made = SimFile()
         made.write(b"".join(chunks), 0)
         made.sync()
         self.synced()
-        self.give_room(len(self.open(str(file)).content))
         self._files[str(file)] = made
 
     def keep_names(self, directory: Path) -> None:

@@ -86,10 +86,11 @@ class Parts:
             *(self._hold, self._release, self._release, self._see, self._see, self._discard, self._evict),
         )
         part = self._bodies.last = self._chance.choice(list(self._states))
+        call = self._chance.choice(calls)
         try:
-            await self._chance.choice(calls)(part)
+            await call(part)
         except AmberioError as error:
-            if self._states[part] != "unreadable":
+            if self._states[part] != "unreadable" or call not in (self._get, self._check):
                 self._process.explain(error)
             self._model.expect(
                 not isinstance(error, DiskFull) or self._states[part] != "whole", "a part is stored twice"

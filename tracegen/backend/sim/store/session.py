@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from impl.errors import DiskFull
+from impl.model import VIRGIN
 from impl.storage.files import CHECKPOINT_S
 from tracegen.backend.sim.store.audit import audit, audit_beside_rot, audit_log, expect_refused
 from tracegen.backend.sim.store.changes import Kind
@@ -29,6 +30,7 @@ DELETES: Final = 30
 """On a full disk: together they write more than its reserve."""
 FAILING_TICKS: Final = 200
 """A failing disk is looked at so often in a round, so that it may work again after a single error."""
+TAKEN_WHEN_FULL: Final[tuple[Kind, ...]] = ("delete", "delete", "forget", "refuse")
 SHORT_BYTES: Final = 3 * 1024 * 1024
 """Enough for a round, if the engine's log stays short."""
 SCRUB_ROWS: Final = 5
@@ -145,7 +147,8 @@ class Session:
             paths = self._chance.choices(PATHS, k=3)
             unwritten = [path for path, rows in self._model.history.items() if rows == [None]]
             paths[-1] = self._chance.choice(unwritten or PATHS)
-            kinds: tuple[Kind, ...] = ("put", "put", self._chance.choice(("delete", "delete", "forget", "refuse")))
+            is_written = paths[-1] not in paths[:-1] and self._model.rows.get(paths[-1], VIRGIN).head is not None
+            kinds: tuple[Kind, ...] = ("put", "put", self._chance.choice(TAKEN_WHEN_FULL + ("promise",) * is_written))
             *_, refusal = await asyncio.gather(*map(self._registers.begin, paths, kinds))
             self._model.expect(not isinstance(refusal, DiskFull), f"a full disk refuses a step of the kind {kinds[-1]}")
             for directory in process.each:
