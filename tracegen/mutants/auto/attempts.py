@@ -82,7 +82,7 @@ class Run(msgspec.Struct, frozen=True):
 
 
 def all_attempts() -> list[Attempt]:
-    """The first seeds of each range of the swarm, of the store and of the log tier, the scenarios, and the crash tests."""
+    """The first seeds of the swarm's ranges, the store and the log tier; the scenarios; and the crash tests."""
     shipped = [each for each in map(scenarios.find, scenarios.names()) if can_do("sim", each)]
     return [
         *(Attempt(seed) for seed in SEEDS),

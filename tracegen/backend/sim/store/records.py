@@ -52,7 +52,7 @@ class Records:
         back = events.Back(slots=tuple(sorted(floors)), total_slots=self._model.total_slots, read=read, counted=())
         shares = {}
         for directory in {self._process.directories[slot] for slot in floors}:
-            share = {slot: floors[slot] for slot in back.slots if self._process.directories[slot] == directory}
+            share = {slot: floors[slot] for slot in sorted(floors) if self._process.directories[slot] == directory}
             shares[encode_event(replace(back, slots=tuple(share)))] = share
         self._model.in_doubt |= shares
         self._catching_up |= floors.keys()

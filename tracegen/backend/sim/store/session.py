@@ -30,7 +30,8 @@ DELETES: Final = 30
 """On a full disk: together they write more than its reserve."""
 FAILING_TICKS: Final = 200
 """A failing disk is looked at so often in a round, so that it may work again after a single error."""
-TAKEN_WHEN_FULL: Final[tuple[Kind, ...]] = ("delete", "delete", "forget", "refuse")
+TAKEN_WHEN_FULL: Final[tuple[Kind, ...]] = ("delete", "delete", "forget", "refuse", "promise")
+"""The last only where there is a head, whose size it keeps."""
 SHORT_BYTES: Final = 3 * 1024 * 1024
 """Enough for a round, if the engine's log stays short."""
 SCRUB_ROWS: Final = 5
@@ -148,7 +149,7 @@ class Session:
             unwritten = [path for path, rows in self._model.history.items() if rows == [None]]
             paths[-1] = self._chance.choice(unwritten or PATHS)
             is_written = paths[-1] not in paths[:-1] and self._model.rows.get(paths[-1], VIRGIN).head is not None
-            kinds: tuple[Kind, ...] = ("put", "put", self._chance.choice(TAKEN_WHEN_FULL + ("promise",) * is_written))
+            kinds: tuple[Kind, ...] = ("put", "put", self._chance.choice(TAKEN_WHEN_FULL[: None if is_written else -1]))
             *_, refusal = await asyncio.gather(*map(self._registers.begin, paths, kinds))
             self._model.expect(not isinstance(refusal, DiskFull), f"a full disk refuses a step of the kind {kinds[-1]}")
             for directory in process.each:
