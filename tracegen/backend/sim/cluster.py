@@ -259,6 +259,7 @@ class SimCluster:
             node.check_parts(self._paths, self._may_lack_parts)
             if inside := node.inside():
                 self._problems += self.operators.audit(inside.running.node.membership())
+                node.violations |= dict.fromkeys(f"{node.name} {what}" for what in inside.beyond_bounds())
                 if inside.is_ready_too_soon:
                     self._problems.append(f"{node.name} says that it is ready, and has not caught up")
         if self._settings.bodies.rules:

@@ -157,6 +157,16 @@ class Inside:
             if isinstance(budget, Budget) and budget._used_bytes - budget._reserved_bytes < least_bytes:
                 yield "more in memory than its budget has counted"
 
+    def beyond_bounds(self) -> Iterator[str]:
+        """What is wrong with its accounts of memory for bodies. They are right at any time."""
+        uploads = self.running.node._uploads
+        for room in (uploads._write_room, uploads._read_room):
+            sizes = [loan.size_bytes for loan in room._loans]
+            if room.held_bytes != sum(sizes) or room.held_bytes > max((room._bytes_max, *sizes)):
+                yield f"lends more or less memory for {room._what} than it counts, or than it has"
+            if room._waiting and not room._is_recalling:
+                yield f"lets requests wait for memory for {room._what}, and asks nobody to give it back"
+
     def held(self) -> dict[str, int]:
         """How much requests hold of each resource. A cache holds what it counts beyond the sizes of its entries."""
         held = self.running.in_use.now()

@@ -10,11 +10,13 @@ from itertools import chain, groupby, product
 from operator import attrgetter
 from typing import Final, NamedTuple, Protocol
 
+import msgspec
+
 from impl.logtier.log.face import BLIND, Proposal
 from impl.logtier.log.file import Contents
 from impl.storage.log.engine import Engine, Row, erase
 from impl.storage.log.files import Corrupt, Files
-from impl.storage.log.pager import Layout, Pager
+from impl.storage.log.pager import Image, Layout, Pager, Record
 from tracegen.backend.sim.crash.memory_files import MemoryFiles
 from tracegen.backend.sim.crash.states import crashes
 
@@ -129,6 +131,9 @@ def _pager_works(files: Witnessed, chance: random.Random) -> list[object]:
             files.answer(len(expected) - 1)
         elif what == "kill":
             pager, open_ones = Pager(files, _LAYOUT), {}
+        for lsn in pager.pool.dirty.values():
+            first = msgspec.msgpack.decode(pager.wal.read(lsn), type=Record)
+            assert isinstance(first, Image), "a dirty page may be torn, so its redo begins with its image"
     return expected
 
 

@@ -2,7 +2,7 @@
 
 import asyncio
 import random
-from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
 from itertools import count
@@ -13,7 +13,7 @@ from impl.doors import Disk
 from impl.errors import AmberioError, DiskFailed, DiskFull, InternalError, NotReady, Overloaded
 from impl.protocol.marks import first_mark
 from impl.storage.disks import join
-from impl.storage.engine import Batch, Engine
+from impl.storage.engine import Batch, DiskState, Engine
 from impl.storage.engines import Opening, open_engine
 from impl.storage.face import Store
 from impl.storage.lives import FIRST, next_incarnation
@@ -29,6 +29,7 @@ from tracegen.backend.sim.vfs import SimDisk
 
 NODE: Final = "n1"
 OTHERS: Final = ("n2", "n3")
+ENGINES: Final = ("sqlite", "sqlite", "sqlite", "files", "files", "memory")
 MEMORY_BYTES: Final = 4 * 1024 * 1024
 CACHE_BYTES: Final = (1, 8000, 1 << 20)
 
@@ -68,6 +69,11 @@ class Process:
 
     def directory_of(self, path: str) -> Path:
         return self.directories[self.model.slot_of(path)]
+
+    def expect_kept(self, what: str, holds: Callable[[DiskState], bool], directories: Iterable[Path] = ()) -> None:
+        """Something was acknowledged just now, so these disks have it, or all. Those with faults are not asked."""
+        for directory in (at for at in directories or self.each if at not in self.full | self.failing):
+            self.model.expect(holds(self.each[directory].engine.state()), f"{what} is acknowledged, and not on a disk")
 
     def explain(self, error: AmberioError, path: str | None = None) -> None:
         """An error must come from a fault, and for a call about one path, from a fault of that path."""
@@ -109,7 +115,7 @@ class Machine:
         self._empty: set[Path] = set()
         self._traces: dict[int, Trace] = {}
         self._life = self._restored = 0
-        engine = chance.choice(("sqlite", "sqlite", "sqlite", "files", "files", "memory"))
+        engine = chance.choice(ENGINES)
         disks = 1 if engine == "memory" else chance.randint(1, 3)
         self.setup = Setup(engine, {self.new_disk(): chance.choice((1.0, 2.0)) for _ in range(disks)})
 

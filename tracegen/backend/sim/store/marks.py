@@ -3,6 +3,7 @@
 from collections import Counter
 from pathlib import Path
 
+from impl.storage.marks import known_marks
 from tracegen.backend.sim.store.machine import OTHERS, Process
 
 
@@ -49,6 +50,7 @@ class Marks:
             await process.store.keep_marks(known)
             for node in OTHERS:
                 numbers.acknowledge(process.serving, ("mark", node), known[f"{node}/1"])
+            process.expect_kept("the marks of others", lambda state: known_marks(state) == known)
             is_late = owed & self._due.keys() & set(process.serving)
             self._model.expect(not is_late, "the marks are kept, and one that was due after a commit has not risen")
 

@@ -10,10 +10,11 @@ from impl.model import Ballot, Register, slot_of
 from impl.protocol.acceptor import Step
 
 TIERED: Final = "tiered/"
-PATHS: Final = tuple(
-    f"{start}{name}" for start in ("a", "a/", TIERED) for name in ("1", "10", "2/x", 'é"%', "z.rec", "\U0001f600")
+PATHS: Final = (
+    *(f"{start}{name}" for start in ("a", "a/", TIERED) for name in ("1", "10", 'é"%', "z.rec", "\U0001f600")),
+    *("a/" + "é" * 210, "a/" * 20, "a//../.tmp"),
 )
-"""Some continue others, and some need escaping in JSON or in a file's name."""
+"""Some continue others, and some need escaping in JSON, or are no name for a file."""
 
 
 class Floor(NamedTuple):

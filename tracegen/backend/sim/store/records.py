@@ -1,7 +1,8 @@
 """Calls for what a store keeps beside registers: floors, lives, counters, ballot rounds, agreed deletions, imports."""
 
 import random
-from collections.abc import Awaitable, Callable, Hashable, Sequence
+from collections.abc import AsyncIterator, Hashable, Sequence
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Final
 
@@ -11,6 +12,7 @@ from impl.errors import AmberioError, InternalError
 from impl.model import NO_BALLOT, Register, vacant
 from impl.protocol import events
 from impl.storage.steps import encode_event
+from impl.storage.workers import ROUNDS
 from tracegen.backend.sim.store.machine import OTHERS, Process
 from tracegen.backend.sim.store.model import PATHS
 from tracegen.backend.sim.store.registers import Registers
@@ -69,13 +71,17 @@ class Records:
 
     async def remember(self) -> None:
         value = self._model.numbers.asked[COUNTER] + 1
-        await self._keep(COUNTER, value, lambda: self._store.remember(COUNTER, value))
+        async with self._keeping(COUNTER, value):
+            await self._store.remember(COUNTER, value)
+            self._process.expect_kept("a counter", lambda state: state.number(COUNTER) == value)
 
     async def learn(self) -> None:
         """Sometimes of a life that is over."""
         node = self._chance.choice(OTHERS)
         life = self._chance.randint(1, self._model.numbers.asked["life", node] + 2)
-        await self._keep(("life", node), life, lambda: self._store.learn(node, life))
+        async with self._keeping(("life", node), life):
+            await self._store.learn(node, life)
+            self._process.expect_kept("a life", lambda state: state.lives.get(node, 0) >= life)
 
     async def import_part(self) -> None:
         imported = self._chance.choice(IMPORTED)
@@ -99,6 +105,7 @@ class Records:
             first > least and self._rounds.isdisjoint(rounds), f"the rounds {rounds} are given out again"
         )
         self._rounds.update(rounds)
+        process.expect_kept("a block of rounds", lambda state: state.number(ROUNDS) >= rounds[-1])
         sound = process.each.keys() - process.full - process.failing
         numbers.acknowledge(process.each if len(process.each) == 1 else sound, "rounds", rounds[-1])
 
@@ -133,10 +140,11 @@ class Records:
             "the imported parts among some", sorted(await store.imported_among(asked)), sorted(kept[::2])
         )
 
-    async def _keep(self, key: Hashable, value: int, keep: Callable[[], Awaitable[None]]) -> None:
+    @asynccontextmanager
+    async def _keeping(self, key: Hashable, value: int) -> AsyncIterator[None]:
         self._model.numbers.ask(key, value)
         async with self._process.may_fail():
-            await keep()
+            yield
             self._model.numbers.acknowledge(self._process.serving, key, value)
 
     def _floors(self, slots: Sequence[int]) -> dict[int, Register]:

@@ -209,9 +209,19 @@ class Session:
         self.rot()
         await self._beside_rot()
 
+    async def _walk_beside_rot(self) -> None:
+        """Whichever walk meets a rotten row has it written again, or reported."""
+        store = self.process.store
+        walk = self._chance.choice((store.registers_with_parts, store.tombstones))
+        met = {row.path for row in (await walk("", len(PATHS))).rotten}
+        await asyncio.sleep(ROUND_S)
+        left = met.intersection(row.path for row in (await walk("", len(PATHS))).rotten) - self._registers.reported
+        self._model.expect(not left or self.process.may_shed, f"a walk has met the rotten rows {left}, to no effect")
+
     async def _beside_rot(self) -> None:
         """After a scrub, each rotten row is written again from memory, or is reported; then it can be recovered."""
         await audit_beside_rot(self.process, self._chance)
+        await self._walk_beside_rot()
         if self._chance.random() < 0.5:
             await self.load()
         first = 0
