@@ -24,7 +24,7 @@ APIS: Final = tuple(operations.KINDS_OF)
 VERSIONING: Final = ("off", "enabled", "suspended")
 DRILLS: Final = (
     *("failure_detector", "object_lock", "lifecycle", "deliveries", "roles", "catalog", "archive"),
-    *("logged_buckets", "repairs"),
+    *("archive_operator", "logged_buckets", "repairs"),
 )
 NODES_MAX: Final = 16
 DISKS_MAX: Final = 4
@@ -262,8 +262,8 @@ def parse(table: Mapping[str, object], path: Path) -> Scenario:
         reader.fault("cluster.apis", "is mixed", 'it needs a workload with api = "s3" and no versioning')
     if cluster.drill in DRILLS[1:] and workload.api != "s3":
         reader.fault("cluster.drill", f"is {cluster.drill!r}", 'it needs workload.api = "s3"')
-    if cluster.drill == "archive" and archive.kind != "s3":
-        reader.fault("cluster.drill", "is 'archive'", 'it needs [archive] kind = "s3"')
+    if cluster.drill.startswith("archive") and archive.kind != "s3":
+        reader.fault("cluster.drill", f"is {cluster.drill!r}", 'it needs [archive] kind = "s3"')
     if archive.holds and (wrong := _no_import(scenario)):
         reader.fault("archive.holds", f"is {archive.holds}", wrong)
     reader.finish()

@@ -78,6 +78,7 @@ class SimBucket:
         self.late = 0
         self.cut_off: set[str] = set()
         self.refused_keys: set[str] = set()
+        self.failing_keys: set[str] = set()
         self.done: Counter[str] = Counter()
         self.requests: Counter[str] = Counter()
         self.in_flight = 0
@@ -178,6 +179,8 @@ class SimBucket:
         if way is not None and (asked.key in self.refused_keys or way.faults.refuses(asked.key)):
             way.done["refuse"] += 1
             fate = _Fate(False, ArchiveRefused(f"{asked.operation} {asked.key}: 403 AccessDenied"))
+        elif asked.key in self.failing_keys:
+            fate = _Fate(False, ArchiveUnavailable(f"{asked.operation} {asked.key}: 500 InternalError"))
         else:
             fate = self._draw_fate_of_way(asked) or fate
         if fate.late_s:

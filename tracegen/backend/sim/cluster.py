@@ -47,6 +47,7 @@ from tracegen.backend.sim.settings import (
     draw_limits,
     settings_of,
 )
+from tracegen.backend.sim.stripe_events import untraced
 from tracegen.backend.sim.vfs import SimDisk
 from tracegen.places import RunPlaces
 from tracegen.scenario import ClusterShape
@@ -130,6 +131,8 @@ class SimCluster:
         trace: bool = True,
     ) -> None:
         quiet_logs()
+        if shape.drill in DRILLS:
+            archive = dataclasses.replace(archive, rules=archive.rules + DRILLS[shape.drill].archive_rules)
         self.loop = loop
         loop.latency = self._work_s
         loop.lateness = functools.partial(self._lateness_s, random.Random(f"{seed}/late"))
@@ -143,6 +146,7 @@ class SimCluster:
         self._settled_epoch = 0
         self._problems: list[str] = []
         self._paths: dict[str, None] = {}
+        self._removed_files: dict[str, list[str]] = {name: [] for name in self._names}
         limits = draw_limits(random.Random(f"{seed}/limits"), shape)
         traces = places.traces if trace else None
         self._settings = settings = settings_of(shape, traces, places.disks, limits, archive)
@@ -246,6 +250,7 @@ class SimCluster:
             self._problems += unstored(self._disks, target, body, quorum, had_part, is_grace_short=self._is_grace_short)
 
     def _removed(self, node: SimNode, file: str) -> None:
+        self._removed_files[node.name].append(file)
         insides = (inside for each in self._nodes.values() if (inside := each.inside()))
         node.violations |= dict.fromkeys(stripes.after_deletion(self._disks, insides, node.name, file))
 
@@ -284,7 +289,7 @@ class SimCluster:
 
     async def start(self, existing: Sequence[Existing] = ()) -> None:
         if self._bucket is not None:
-            self._bucket.hold(existing)
+            self._bucket.hold([*existing, *(self._drill.existing() if self._drill else ())])
         await asyncio.gather(*(node.start(is_new=True) for node in self._nodes.values()))
         await asyncio.sleep(0.1)  # until they are connected
         self._keep_watch()
@@ -304,7 +309,11 @@ class SimCluster:
         self._problems += await self._rest.reached()
         for name in self._draw.sample(self._names, min(AUDITED_MAX, len(self._names))):
             self._problems += await audit_queries(self._nodes[name], self._draw)
-        views = {name: inside.running.liveness for name, node in self._nodes.items() if (inside := node.inside())}
+        insides = {name: inside for name, node in self._nodes.items() if (inside := node.inside())}
+        if self._settings.trace.enabled:
+            self.flush_traces()
+            self._problems += untraced(self._places.traces, insides, self._removed_files, self._lost_registers)
+        views = {name: inside.running.liveness for name, inside in insides.items()}
         if self._has_drill and len(views) == len(self._nodes):
             self._problems += await DetectorDrill(self, views).run()
         for node in self._nodes.values():

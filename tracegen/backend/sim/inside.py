@@ -166,6 +166,11 @@ class Inside:
                 yield f"lends more or less memory for {room._what} than it counts, or than it has"
             if room._waiting and not room._is_recalling:
                 yield f"lets requests wait for memory for {room._what}, and asks nobody to give it back"
+        spreading = uploads._spreading
+        if sum(lane.size_bytes > 0 for lane in spreading._lanes.values()) > len(spreading._sending) or any(
+            lane.size_bytes < bool(lane._waiting) for lane in spreading._lanes.values()
+        ):
+            yield "counts other parts as being sent than there are"
 
     def held(self) -> dict[str, int]:
         """How much requests hold of each resource. A cache holds what it counts beyond the sizes of its entries."""

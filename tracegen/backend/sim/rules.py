@@ -13,6 +13,7 @@ from impl.api.s3.jobs.courier import Body, Reply
 from impl.config.rules import RuleSettings, Target
 from impl.errors import TargetUnavailable
 from tracegen.backend.sim.archive_drill import ArchiveDrill
+from tracegen.backend.sim.archive_operator_drill import ArchiveOperatorDrill
 from tracegen.backend.sim.log_tier.drill import LogTierDrill
 from tracegen.backend.sim.repairs_drill import RepairsDrill
 from tracegen.systems.amberio.drills.deliveries import STORE, WEBHOOK, DeliveriesDrill
@@ -27,6 +28,7 @@ DRILLS: Final[Mapping[str, type[Drill]]] = {
     "deliveries": DeliveriesDrill,
     "roles": RolesDrill,
     "archive": ArchiveDrill,
+    "archive_operator": ArchiveOperatorDrill,
     "logged_buckets": LogTierDrill,
     "repairs": RepairsDrill,
 }

@@ -61,7 +61,7 @@ def after_deletion(disks: Disks, insides: Iterable[Inside], node: str, file: str
     (slot, stripe), index = found
     left = [at for _, at in _copies(disks, f"/{slot}/shards/{shard.stripe_name(stripe)}.").get((slot, stripe), ())]
     if shape_of_stripe(stripe).is_decodable([*left, index]) and not shape_of_stripe(stripe).is_decodable(left):
-        for path in _named(insides).get((slot, stripe), ())[:1]:
+        for path in named_by(insides).get((slot, stripe), ())[:1]:
             yield f"{node} has deleted the shard {index} of {stripe.digest[:12]}, without which {path} cannot be read"
 
 
@@ -69,7 +69,7 @@ def when_settled(disks: Disks, insides: Sequence[Inside], membership: Membership
     """A change of membership has just ended."""
     if not (copies := _copies(disks, "/shards/")) or any(disk.is_replaced for disk in disks.values()):
         return
-    for (slot, stripe), paths in _named(insides).items():
+    for (slot, stripe), paths in named_by(insides).items():
         held = copies.get((slot, stripe), [])
         kept = {index for node, index in held if node in membership.serving}
         yield from (f"{node} was removed with the only shard {at} of {paths[0]}" for node, at in held if at not in kept)
@@ -77,7 +77,7 @@ def when_settled(disks: Disks, insides: Sequence[Inside], membership: Membership
 
 def at_rest(disks: Disks, insides: Sequence[Inside], shape: ClusterShape, codes: Mapping[str, str]) -> Iterator[str]:
     """What keeps the stripes from being as they should. `codes` has each node's; a slot's first replica decides."""
-    named, copies = _named(insides), _copies(disks, "/shards/")
+    named, copies = named_by(insides), _copies(disks, "/shards/")
     for (slot, stripe), paths in named.items():
         held, code = copies.get((slot, stripe), []), shape_of_stripe(stripe)
         racks = Counter(shape.rack_of(node) for node, _ in held)
@@ -116,7 +116,7 @@ def intact_shards(disks: Disks, insides: Iterable[Inside]) -> dict[str, dict[Par
             if (found := shard_in(file)) and is_intact(PurePath(file).name, content):
                 intact[found[0]].append((node, found[1]))
     of_paths: dict[str, dict[PartRef, list[Copy]]] = defaultdict(dict)
-    for named, paths in _named(insides).items():
+    for named, paths in named_by(insides).items():
         for path in paths:
             of_paths[path][named[1]] = intact[named]
     return of_paths
@@ -144,7 +144,8 @@ def _refs(inside: Inside, *, of_uploads: bool = False) -> Iterator[tuple[str, in
             yield from ((path, slot, ref) for version in register.head.versions for ref in version.parts)
 
 
-def _named(insides: Iterable[Inside]) -> dict[Named, list[str]]:
+def named_by(insides: Iterable[Inside]) -> dict[Named, list[str]]:
+    """The paths whose heads name each stripe, on these nodes."""
     named: dict[Named, list[str]] = defaultdict(list)
     for path, slot, ref in (each for inside in insides for each in _refs(inside)):
         if ref.code is not None:

@@ -3,11 +3,13 @@
 import asyncio
 import random
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from itertools import count
-from typing import Final
+from typing import ClassVar, Final
 
+from tracegen.archive.face import Existing
+from tracegen.archive.shape import ModeRule
 from tracegen.backend.face import Answer, Cluster
 from tracegen.errors import HarnessError, Lost, NotSent
 
@@ -25,6 +27,9 @@ NO_ANSWER: Final = Answer(503, {}, b"")
 class Drill(ABC):
     """`now_ms` is the true time. Stories add to `wrong` what must never happen."""
 
+    archive_rules: ClassVar[tuple[ModeRule, ...]] = ()
+    """For its own buckets, beside those of the scenario."""
+
     def __init__(self, cluster: Cluster, seed: str, now_ms: Callable[[], int]) -> None:
         self.chance = random.Random(f"{seed}/drill")
         self.now_ms = now_ms
@@ -33,6 +38,10 @@ class Drill(ABC):
         self._numbers = count()
         self._clients: list[asyncio.Task[None]] = []
         self._is_over = False
+
+    def existing(self) -> Sequence[Existing]:
+        """What the archive holds from before the cluster."""
+        return ()
 
     @abstractmethod
     async def prepare(self) -> None:
