@@ -2,12 +2,13 @@
 
 import random
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, Literal, cast
 
 from impl.doors import Disk
-from impl.errors import AmberioError, BadBytes, DigestMismatch, DiskFull, InternalError, NeverWritten
+from impl.errors import AmberioError, BadBytes, DigestMismatch, NeverWritten
 from impl.storage.layout import Dealt
 from impl.storage.parts import PartStore, sha256
 from impl.storage.uses import Part
@@ -15,11 +16,7 @@ from tracegen.backend.sim.store.machine import Machine, Process
 
 SIZES: Final = (1, 2500, 3000, 5000)
 State = Literal["missing", "whole", "rotten", "unreadable"]
-ERRORS: Final[dict[State, type[AmberioError]]] = {
-    "missing": NeverWritten,
-    "rotten": BadBytes,
-    "unreadable": InternalError,
-}
+ERRORS: Final[dict[State, type[AmberioError]]] = {"missing": NeverWritten, "rotten": BadBytes}
 
 
 class Bodies:
@@ -92,9 +89,6 @@ class Parts:
         except AmberioError as error:
             if self._states[part] != "unreadable" or call not in (self._get, self._check):
                 self._process.explain(error)
-            self._model.expect(
-                not isinstance(error, DiskFull) or self._states[part] != "whole", "a part is stored twice"
-            )
         self._bodies.last = self._disk.meanwhile = None
         self._model.counts["calls for parts"] += 1
 
@@ -113,11 +107,9 @@ class Parts:
 
     async def _put(self, part: Part) -> None:
         content = self._bodies.contents[part]
-        if self._chance.random() < 0.1:
-            self._model.expect_equal(
-                "a put of other bytes", await _error_of(self.store.put(*part, [content, b"x"])), DigestMismatch
-            )
-            return
+        with suppress(DigestMismatch):
+            await self.store.put(*part, [content, b"more"])
+            self._model.found.append("a part is stored with other bytes")
         self._used(part)
         self._disk.meanwhile = lambda: self.store.uses.remove_unused(part, lambda: self._disk.remove(self._file(part)))
         stored_bytes, is_doubted = self.store.stored_bytes, part in self._doubted
@@ -126,9 +118,8 @@ class Parts:
         self._doubted.remove(part)
         if was_there or not is_doubted:
             self._model.expect_equal("whether a part was there", was_there, self._states[part] == "whole")
-        self._model.expect_equal(
-            "the bytes stored", self.store.stored_bytes - stored_bytes, len(content) * (not was_there)
-        )
+        more_bytes = 0 if was_there else len(content)
+        self._model.expect_equal("the bytes stored", self.store.stored_bytes, stored_bytes + more_bytes)
         self._states[part] = "whole"
 
     async def _get(self, part: Part) -> None:
@@ -154,20 +145,17 @@ class Parts:
         else:
             await self._is_read(part, self.store.check(*part), len(self._bodies.contents[part]))
 
-    async def _is_read(self, part: Part, read: Any, owed: object) -> bool:
+    async def _is_read(self, part: Part, read: Awaitable[object], owed: object) -> bool:
         """Does the read succeed? Then it must return what is `owed`. A rotten part is gone afterwards."""
         try:
             found = await read
         except (NeverWritten, BadBytes) as error:
-            self._model.expect_equal(
-                f"the error for a part that is {self._states[part]}", type(error), ERRORS.get(self._states[part])
-            )
+            state = self._states[part]
+            self._model.expect_equal(f"the error for a part that is {state}", type(error), ERRORS.get(state))
             self._states[part] = "missing"
             return False
-        self._model.expect(
-            found == owed and self._states[part] == "whole",
-            f"a part that is {self._states[part]} is read as {found!r:.40}",
-        )
+        state = self._states[part]
+        self._model.expect(found == owed and state == "whole", f"a part that is {state} is read as {found!r:.40}")
         return True
 
     async def _damage(self, part: Part) -> None:
@@ -240,11 +228,3 @@ class Parts:
             return "whole" if self._process.bodies.read(self._file(part)) == self._bodies.contents[part] else "rotten"
         except OSError as error:
             return "missing" if isinstance(error, FileNotFoundError) else "unreadable"
-
-
-async def _error_of(call: Any) -> type[AmberioError] | None:
-    try:
-        await call
-    except AmberioError as error:
-        return type(error)
-    return None

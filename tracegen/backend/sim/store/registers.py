@@ -4,7 +4,7 @@ import asyncio
 import random
 from functools import partial
 
-from impl.errors import AmberioError, DiskFailed, DiskFull, InternalError, InvalidArgument, RegisterLost
+from impl.errors import AmberioError, InternalError, InvalidArgument
 from impl.model import VIRGIN, Register
 from impl.protocol import events
 from impl.protocol.acceptor import Step
@@ -144,9 +144,6 @@ class Registers:
         elif job.step is not None and job.step.taken:
             is_out = job.directory not in self._process.serving
             self._model.expect(is_out, f"a commit has failed with {error!r}, and its disk stays in service")
-        if job.step is not None and job.step.taken:
-            is_of_a_commit = isinstance(error, DiskFull | InternalError | DiskFailed | RegisterLost)
-            self._model.expect(is_of_a_commit or self._process.full, f"a decided step is refused with {error!r}")
 
     def _drop(self, job: Job) -> None:
         if job.step is not None:

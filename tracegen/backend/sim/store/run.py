@@ -124,7 +124,9 @@ class _Run:
         self._loop.kill(owner)
         is_power_cut = self._chance.random() < 0.5
         for disk in disks:
-            disk.cut_power() if is_power_cut else disk.let_go()
+            disk.let_go()
+            if is_power_cut:
+                disk.cut_power()
         self._session.process.store.abandon()
         self.model.counts["power cuts" if is_power_cut else "kills and stops"] += 1
 
@@ -145,9 +147,7 @@ class _Run:
         try_wrong_disks(machine, self.model, chance)
         machine.shuffle()
         if chance.random() < 0.3:
-            old = chance.sample(
-                list(process.each), chance.choice((1, 1, len(process.each) - 1 or 1, len(process.each)))
-            )
+            old = chance.sample(list(process.each), chance.choice((1, chance.randint(1, len(process.each)))))
             machine.replace(old)
             self._bodies.lose(lambda slot: process.directories[slot] in old)
             self.model.counts["replaced disks"] += len(old)

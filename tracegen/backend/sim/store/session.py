@@ -31,7 +31,6 @@ DELETES: Final = 30
 FAILING_TICKS: Final = 200
 """A failing disk is looked at so often in a round, so that it may work again after a single error."""
 TAKEN_WHEN_FULL: Final[tuple[Kind, ...]] = ("delete", "delete", "forget", "refuse", "promise")
-"""The last only where there is a head, whose size it keeps."""
 SHORT_BYTES: Final = 3 * 1024 * 1024
 """Enough for a round, if the engine's log stays short."""
 SCRUB_ROWS: Final = 5
@@ -67,7 +66,7 @@ class Session:
 
     async def play(self) -> bool:
         """One round. False if a disk has failed, so that the node must restart."""
-        rounds = (self._work, self._fill, self._fill, self._delete_when_full, self._rot, self._fail, self._fail)
+        rounds = (self._keep_logs_short, self._delete_when_full, self._rot, *[self._fill, self._fail] * 2)
         if self._chance.random() < 0.5:
             self._marks.fall_due()
         await self._chance.choice(rounds)()
@@ -113,9 +112,9 @@ class Session:
         if not self.process.failing and self._chance.random() < 0.3:
             await self._marks.stay_when_idle()
 
-    # -- full disks
+    # -- disks that are short of space, or full
 
-    async def _work(self) -> None:
+    async def _keep_logs_short(self) -> None:
         """An engine's log is bounded, and more tightly when space is short."""
         process, is_short = self.process, self._chance.random() < 0.5
         for directory in process.each if is_short else ():
@@ -145,13 +144,13 @@ class Session:
         await process.room.look()
         self._model.expect_equal("the full disks", process.room.full, set(process.store.health))
         for _ in range(DELETES):
-            paths = self._chance.choices(PATHS, k=3)
-            unwritten = [path for path, rows in self._model.history.items() if rows == [None]]
-            paths[-1] = self._chance.choice(unwritten or PATHS)
-            is_written = paths[-1] not in paths[:-1] and self._model.rows.get(paths[-1], VIRGIN).head is not None
-            kinds: tuple[Kind, ...] = ("put", "put", self._chance.choice(TAKEN_WHEN_FULL[: None if is_written else -1]))
-            *_, refusal = await asyncio.gather(*map(self._registers.begin, paths, kinds))
-            self._model.expect(not isinstance(refusal, DiskFull), f"a full disk refuses a step of the kind {kinds[-1]}")
+            puts = [self._registers.begin(path, "put") for path in self._chance.choices(PATHS, k=2)]
+            path = self._chance.choice([path for path, rows in self._model.history.items() if rows == [None]] or PATHS)
+            kind = self._chance.choice(TAKEN_WHEN_FULL)
+            if kind == "promise" and self._model.rows.get(path, VIRGIN).head is None:
+                kind = "delete"  # a promise would need a new row
+            refusal, *_ = await asyncio.gather(self._registers.begin(path, kind), *puts)
+            self._model.expect(not isinstance(refusal, DiskFull), f"a full disk refuses a step of the kind {kind}")
             for directory in process.each:
                 has_room = process.room.has_room_for_parts(directory)
                 is_short = self._machine.spaces[directory].is_short
