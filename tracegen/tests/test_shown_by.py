@@ -35,6 +35,7 @@ SHOWN_BY: Final = {
     "deletion-announced-before-quorum": "deletes-on-one-replica",
     "deletions-lacking-on-no-disk": "two-disks-with-an-archive",
     "doubt-keeps-record": "late-put-after-delete",
+    "dry-run-is-carried-out": "members-planned",
     "empty-disk-decides-at-once": "two-empty-disks-cut-off",
     "etag-depends-on-cuts": "same-bytes-cut-differently",
     "evict-copied-by-upload": "evict-copied-parts",

@@ -267,6 +267,8 @@ class SimCluster:
                 node.violations |= dict.fromkeys(f"{node.name} {what}" for what in inside.beyond_bounds())
                 if inside.is_ready_too_soon:
                     self._problems.append(f"{node.name} says that it is ready, and has not caught up")
+                if inside.is_ready_too_long:
+                    node.violations[f"{node.name} says that it is ready, and is not an active member"] = None
         if self._settings.bodies.rules:
             self._watch_removals()
         self.loop.call_later(WATCH_EVERY_S, self._keep_watch, context=contextvars.Context())

@@ -89,6 +89,12 @@ class Inside:
         return any(node.node_id in groups[slot].nodes for slot in self.store.behind) and node.not_ready() is None
 
     @property
+    def is_ready_too_long(self) -> bool:
+        """Does it pass its health check while it leaves the cluster, or is out, so that clients keep coming?"""
+        node = self.running.node
+        return node.node_id not in node.membership().nodes("active") and node.not_ready() is None
+
+    @property
     def background(self) -> list[BackgroundTask]:
         """Its background tasks, started or not."""
         return self.running.background._tasks

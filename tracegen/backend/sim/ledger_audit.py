@@ -9,17 +9,20 @@ No part may be evicted.
 
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from impl.errors import AmberioError
 from impl.model import NO_BALLOT, UPLOAD_PARTS_START, Ballot, PartRef, ReplicaSet, slot_of
 from impl.node.moving.ledger import IN_FLIGHT_S, Durability, Entry, Ledger, Survives
+from impl.node.moving.moves import Moves
 from tracegen.backend.sim.audit import digests_in
 from tracegen.backend.sim.node import SimNode
 from tracegen.backend.sim.stripes import intact_shards, shape_of_stripe
 from tracegen.backend.sim.vfs import is_intact
 from tracegen.codes import Copy
 from tracegen.scenario import ClusterShape
+
+PASS_LOOKS_MAX: Final = 20
 
 
 class _Copy(NamedTuple):
@@ -67,17 +70,37 @@ async def audit_totals(at: SimNode, nodes: Sequence[SimNode]) -> list[str]:
     async def ask() -> tuple[Durability, dict[str, Entry], list[Entry | None]]:
         totals = moves.count_copies(mends=False)
         entries = await _count(moves.ledger, len(moves.epochs.current.groups)) or {}
-        singles = [await moves.ledger.of_path(path) for path in entries]
-        await asyncio.sleep(IN_FLIGHT_S)
-        return totals, entries, singles
+        singles = [await moves.ledger.of_path(path) for path in (*entries, "a path/that nobody wrote")]
+        return await _ended(totals), entries, singles
 
     if (asked := await at.run(ask())) is None or before != (_on_disks(nodes), _shards(nodes)):
         return ["the disks changed while the ledger's totals were audited"]
     totals, entries, singles = asked
-    short = sum(bool(entry.missing) or entry.lacks_shards for entry in entries.values())
+    short = [entry for entry in entries.values() if entry.missing or entry.lacks_shards]
+    weakest: dict[int, Survives] = {}
+    for entry in sorted(entries.values(), key=lambda entry: moves.ledger.survives(entry).nodes):
+        weakest.setdefault(entry.slot, moves.ledger.survives(entry))
     coded = sum(entry.shards is not None for entry in entries.values())
-    is_right = totals.ended_ms and (totals.objects, totals.coded, totals.short) == (len(entries), coded, short)
-    return [] if is_right and singles == [*entries.values()] else [f"the ledger has {totals}, {singles} for {entries}"]
+    is_right = totals.ended_ms and (totals.objects, totals.coded, totals.short) == (len(entries), coded, len(short))
+    is_right = is_right and totals.slots == weakest and set(totals.examples) == set(short)
+    is_right = is_right and singles == [*entries.values(), None]
+    return [] if is_right else [f"the ledger has {totals}, {singles} for {entries}"]
+
+
+async def mend(moves: Moves) -> list[str]:
+    """Ask for a pass that mends while one that only counts is running. There must be something to mend."""
+    before = await _ended(moves.count_copies(mends=False))
+    moves.count_copies(mends=False)
+    totals = await _ended(moves.count_copies(mends=True))
+    is_right = before.short and totals.ended_ms and (totals.objects, totals.short) == (before.objects, 0)
+    return [] if is_right else [f"the ledger had {before}, and after mending {totals}"]
+
+
+async def _ended(totals: Durability) -> Durability:
+    for _ in range(PASS_LOOKS_MAX):
+        if not (totals.ended_ms or totals.trouble):
+            await asyncio.sleep(IN_FLIGHT_S)
+    return totals
 
 
 async def missing_copies(nodes: Sequence[SimNode], groups: Sequence[ReplicaSet]) -> list[str]:

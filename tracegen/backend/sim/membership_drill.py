@@ -7,6 +7,8 @@ slots as promised (`placement_audit.py`). There are more steps here:
     emptied n1              it must hold no slot by now
     only n1 n4              n4 must have the first slots of n1, and no other slot have moved
     weigh slots             each node's share of the slots must follow its weight
+    refuse nonsense         requests that name no node, or no address, must be refused (`plan_audit.py`)
+    plan add n4             a dry run must change nothing; the change is then made, and must settle as planned
 
 And these, for runs in which no part is collected, evicted or lost:
 
@@ -15,30 +17,36 @@ And these, for runs in which no part is collected, evicted or lost:
     find shards             each shard that was noted with them must be where it was, unless its node has left
     audit ledger            what the durability ledger counts must be on the disks (`ledger_audit.py`)
     audit totals            its totals must be those of its entries; nothing may be written meanwhile
+    mend                    a pass of the ledger that mends must leave no object short
     find copies             all replicas must have a good copy of each object
 """
 
 import asyncio
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Coroutine, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
 from pathlib import PurePath
-from typing import Final
+from typing import Any, Final, TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
 from impl.errors import AmberioError
 from impl.node.moving.changes import MembershipChange, PaceChange
+from impl.node.moving.moves import Moves
 from impl.protocol.membership import Membership
 from impl.storage.uses import Part
-from tracegen.backend.sim.ledger_audit import audit_ledger, audit_totals, missing_copies
+from tracegen.backend.sim.ledger_audit import audit_ledger, audit_totals, mend, missing_copies
 from tracegen.backend.sim.node import SimNode
 from tracegen.backend.sim.placement_audit import misplaced, moved_needlessly, unfair_shares
-from tracegen.errors import StruckAgain
+from tracegen.backend.sim.plan_audit import false_promises, slot_bytes, wrong_refusals
+from tracegen.errors import HarnessError, StruckAgain
 from tracegen.scenario import ClusterShape
 from tracegen.systems.amberio.drills.operators import AGAIN_S, Operators, Request, Topic
 
 OUT_AFTER_S: Final = 2.0
+
+Result = TypeVar("Result")
 
 
 class MembershipDrill(Operators):
@@ -61,6 +69,12 @@ class MembershipDrill(Operators):
                 self.problems += islice(moved_needlessly(self._first, self._latest(), old, new), 1)
             case ["weigh", "slots"]:
                 self.problems += unfair_shares(self._latest())
+            case ["refuse", "nonsense"]:
+                self.problems += await self._at_a_member(lambda moves: wrong_refusals(moves.changes))
+            case ["plan", *change]:
+                await self._follow_plan(" ".join(change))
+            case ["mend"]:
+                self.problems += await self._at_a_member(mend)
             case ["note", "parts"]:
                 self._noted, self._noted_shards = self._replicated_parts(), self._shards()
             case ["find", "shards"]:
@@ -72,7 +86,7 @@ class MembershipDrill(Operators):
             case ["audit", "ledger"]:
                 self.problems += await self._audit_ledger()
             case ["audit", "totals"]:
-                self.problems += await audit_totals(self.chance.choice(self._nodes), self._nodes)
+                self.problems += await audit_totals(self._member(), self._nodes)
             case ["find", "copies"]:
                 self.problems += await missing_copies(self._nodes, self._latest().groups)
             case _:
@@ -123,6 +137,26 @@ class MembershipDrill(Operators):
 
     async def unfinished(self) -> list[str]:
         return [*self._unsettled(), *self._left_over()]
+
+    def _member(self) -> SimNode:
+        return self.chance.choice([node for node in self._nodes if node.name in self._latest().serving])
+
+    async def _at_a_member(self, work: Callable[[Moves], Coroutine[Any, Any, Result]]) -> Result:
+        """Raises HarnessError if a fault has ended it."""
+        node = self._member()
+        if (inside := node.inside()) is None or (done := await node.run(work(inside.running.moves))) is None:
+            raise HarnessError(f"{node.name} is down during the step `{self._steps_left[0]}`, which allows no fault")
+        return done
+
+    async def _follow_plan(self, change: str) -> None:
+        before, asked = self._latest(), msgspec.convert(self._parsed(change), MembershipChange)
+        size_bytes = slot_bytes(self._nodes, before)
+        plan = await self._at_a_member(lambda moves: moves.changes.change(replace(asked, dry_run=True)))
+        if self._latest() != before:
+            self.problems.append(f"a dry run of `{change}` has changed the membership")
+        await self.run(change)
+        await self.run("settle")
+        self.problems += false_promises(plan, before, self._latest(), size_bytes)
 
     async def _audit_ledger(self) -> list[str]:
         while not self._is_over:

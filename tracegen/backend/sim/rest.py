@@ -195,7 +195,12 @@ def _beliefs(nodes: Nodes) -> Iterator[str]:
         for disk, mark in inside.marks.items() if inside.is_whole else ():
             if not disk.startswith(f"{node.name}/") and inside.marks_on_disk.get(disk, 0) < mark:
                 yield f"{node.name} has not written down the mark {mark} of disk {disk}"
-        for member in inside.running.node.members():
+        members = inside.running.node.members()
+        if {member.node_id for member in members} != set(inside.running.node.membership().present):
+            yield f"{node.name} lists other members than its epoch has"
+        if running >= {member.node_id for member in members} and inside.running.node.no_quorum():
+            yield f"{node.name} says that it reaches no quorum"
+        for member in members:
             if member.node_id in running and member.status != "healthy":
                 yield f"{node.name} does not take {member.node_id} for healthy"
         yield from (f"{node.name} keeps {what}" for what in inside.misplaced())

@@ -107,7 +107,7 @@ class Operators(ABC):
 
     async def end(self) -> list[str]:
         """Stop it, once all faults are healed, and add all nodes. Returns one line for each finding."""
-        if any(step.startswith(("settle", "removed")) for step in self._steps_left):
+        if any(step.startswith(("settle", "removed", "plan")) for step in self._steps_left):
             self.late = [f"the load ended during `{self._steps_left[0]}`: {'; '.join(await self.unsettled())}"]
         self._is_over, shape = True, self.shape
         everybody = [self._added(node) for node in shape.node_ids]
