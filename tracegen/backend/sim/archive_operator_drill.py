@@ -146,8 +146,8 @@ class ArchiveOperatorDrill(Drill):
         upload = f"{target}?uploadId={begun.body.decode().partition('<UploadId>')[2].partition('<')[0]}"
         etag = (await self._request("PUT", f"{upload}&partNumber=1", "a part")).headers[b"etag"].decode()
         parts = xml(CompleteMultipartUpload=xml(Part=xml(PartNumber=1, ETag=etag)))
-        for attempt, outage in enumerate(("refuses", "refuses", "refuses", None)):
-            self._archive.faults.outage = outage
+        for attempt in range(4):
+            outage = self._archive.faults.outage = "refuses" if attempt < 3 else None
             if attempt == 2:  # too late, but from now on only the object's head knows of the upload
                 await self._request("DELETE", upload)
             for _ in range(1 if outage else WAIT_S):
