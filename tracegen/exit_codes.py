@@ -56,7 +56,7 @@ EXIT_CODES: Final = {
     "matrix": ExitCodes(
         "every scenario catches a mutant that no cheaper one does",
         "some scenario catches none: make a mutant for it, or drop it",
-        "some mutants are not yet tried to the end, or could not be",
+        "some run could not be made",
     ),
     "soak": ExitCodes(
         "runs were accepted, and none failed",

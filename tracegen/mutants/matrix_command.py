@@ -1,9 +1,9 @@
 """`tracegen matrix`: which scenario catches which mutant, and which scenario catches none of its own."""
 
-import tempfile
-import time
+import os
+from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
 from rich.table import Table
@@ -12,33 +12,33 @@ from checker.terminal import Terminal, echo, echo_json
 from tracegen.checking import ACCEPTED, REFUSED, UNCHECKED
 from tracegen.errors import HarnessError
 from tracegen.mutants import catalogue
+from tracegen.mutants.auto.attempts import run, scenario_attempts
+from tracegen.mutants.auto.command import each_of, made_in
+from tracegen.mutants.auto.trying import Trials
+from tracegen.mutants.matrix import Worth, worths
 from tracegen.progress import Progress
-from tracegen.scenario import Scenario
 
-if TYPE_CHECKING:
-    from tracegen.mutants.matrix import Matrix
-    from tracegen.systems.amberio.watch.findings import By
-
-KEPT: Final = Path("runs") / "matrix"
+KEPT: Final = Path("runs", "mutants", "auto")
+"""Shared with `tracegen mutants --auto`, which measures the same runs."""
 
 
 def matrix_command(
-    minutes: Annotated[float, typer.Option(min=0, help="How long to try untested pairs; 0: only print.")] = 0.0,
     kept: Annotated[Path, typer.Option(help="Where the results are kept, to go on from there.")] = KEPT,
-    as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object and nothing else.")] = False,
+    jobs: Annotated[int, typer.Option(min=1, max=256, help="Processes.")] = os.cpu_count() or 1,
+    as_json: Annotated[bool, typer.Option("--json", help="Print the table as JSON and nothing else.")] = False,
 ) -> None:
     """Show for each scenario the mutants that it catches and no cheaper scenario does.
 
-    A scenario without one costs time and shows nothing new: it needs a mutant, or can go. All scenarios are simulated
-    but those made for one mutant; cheap is what takes little processor time. Trying all takes hours: call it again to
-    go on.
+    Each scenario is simulated with its own seed, except those made for one mutant; cheap is what takes little processor
+    time. This takes about an hour on two cores. Stop it at any time, and call it again to go on; delete KEPT when the
+    server or the harness has changed.
 
     \b
-    Example: tracegen matrix --minutes 30
+    Example: tracegen matrix --jobs 8
     """
     try:
         with Progress("matrix") as progress:
-            matrix = _fill(minutes, kept, progress)
+            matrix = _fill(kept, jobs, progress)
     except HarnessError as error:
         echo(f"tracegen: {error}", err=True)
         raise typer.Exit(UNCHECKED) from None
@@ -46,48 +46,30 @@ def matrix_command(
         echo_json(matrix)
     else:
         _print(matrix)
-    raise typer.Exit(_exit_code(matrix))
+    raise typer.Exit(ACCEPTED if all(worth.catches for worth in matrix) else REFUSED)
 
 
-def _fill(minutes: float, kept: Path, progress: Progress) -> "Matrix":
-    # imported here, as it loads the server's code
-    from tracegen.mutants.matrix import measured
-    from tracegen.swarm.hunt import shipped
-    from tracegen.swarm.trial import try_seed
-
-    end_s = time.monotonic() + 60 * minutes
-    mutants = catalogue.seen_by("trace", "history", "run")
-    trials = measured(mutants, shipped(), kept, end_s, progress.notify)
-
-    def attempt(mutant: str, scenario: Scenario) -> "tuple[By, ...]":
-        with tempfile.TemporaryDirectory(prefix="matrix-") as room:
-            outcome = try_seed(scenario.seed, (mutant,), Path(room), scenario=scenario)
-        if outcome.is_crash:
-            echo(f"the harness itself crashed: {mutant} in {scenario.name}: {outcome.found[0]}", err=True)
-        expected = catalogue.find(mutant).caught_by
-        return tuple(by for by in outcome.by if by in expected)
-
-    trials.carry_out(attempt, end_s, progress.notify)
-    return trials.matrix()
+def _fill(kept: Path, jobs: int, progress: Progress) -> list[Worth]:
+    attempts, generated = scenario_attempts(), made_in(())
+    trials = Trials(generated, kept, run)
+    each_of("scenarios with the honest server", trials.measure, attempts, jobs, progress)
+    honest = [trials.honest[attempt] for attempt in attempts]
+    written = {name: catalogue.find(name) for name in catalogue.seen_by("trace", "history", "run")}
+    matrix: list[Worth] = []
+    for worth in worths(honest, written, generated, run, jobs, kept / "matrix.ndjson"):
+        matrix.append(worth)
+        progress.notify(f"{len(matrix)} of {len(attempts)} scenarios with mutants")
+    return matrix
 
 
-def _print(matrix: "Matrix") -> None:
+def _print(matrix: Sequence[Worth]) -> None:
     console = Terminal(stderr=False, markup=False)
     table = Table(box=None, pad_edge=False)
     table.add_column("scenario")
     table.add_column("seconds", justify="right")
     table.add_column("catches, and nothing cheaper does")
-    for scenario in matrix.scenarios:
-        table.add_row(scenario.scenario, f"{scenario.cpu_s:.1f}", ", ".join(scenario.catches) or "-")
+    for worth in matrix:
+        table.add_row(worth.scenario, f"{worth.cpu_s:.1f}", ", ".join(worth.catches) or "-")
     console.print(table)
-    idle = sum(not scenario.catches for scenario in matrix.scenarios)
-    console.print(f"{len(matrix.scenarios) - idle} of {len(matrix.scenarios)} scenarios catch a mutant of their own")
-    for what, mutants in (("caught by none of them", matrix.escaped), ("not yet tried to the end", matrix.open)):
-        if mutants:
-            console.print(f"{len(mutants)} mutants {what}: {', '.join(mutants)}")
-
-
-def _exit_code(matrix: "Matrix") -> int:
-    if all(scenario.catches for scenario in matrix.scenarios):
-        return ACCEPTED
-    return UNCHECKED if matrix.open else REFUSED
+    useful = sum(bool(worth.catches) for worth in matrix)
+    console.print(f"{useful} of {len(matrix)} scenarios catch a mutant of their own")

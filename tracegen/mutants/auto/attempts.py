@@ -81,13 +81,18 @@ class Run(msgspec.Struct, frozen=True):
     hits: dict[str, int] = {}
 
 
+def scenario_attempts() -> list[Attempt]:
+    """The shipped scenarios that can be simulated, each with its own seed, except those made for one mutant."""
+    shipped = map(scenarios.find, scenarios.names())
+    return [Attempt(each.seed, each.name) for each in shipped if each.group != "mutants" and can_do("sim", each)]
+
+
 def all_attempts() -> list[Attempt]:
     """The first seeds of the swarm's ranges, the store and the log tier; the scenarios; and the crash tests."""
-    shipped = [each for each in map(scenarios.find, scenarios.names()) if can_do("sim", each)]
     return [
         *(Attempt(seed) for seed in SEEDS),
         *(Attempt(seed, STORE) for seed in STORE_SEEDS),
-        *(Attempt(each.seed, each.name) for each in shipped if each.group != "mutants"),
+        *scenario_attempts(),
         *(Attempt(seed, LOG_TIER) for seed in LOG_TIER_SEEDS),
         *(Attempt(1, name) for name in (*_CRASHED, ROT)),
         *(Attempt(1, name, is_real=True) for name in ON_REAL_NODES),

@@ -4,7 +4,7 @@ This measures the harness against bugs that others have planted. The mutants sha
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from functools import cache, partial
+from functools import partial
 from typing import Final
 
 from checker.terminal import Terminal, echo_json
@@ -24,32 +24,50 @@ USUAL_S_MAX: Final = 20.0
 class Search:
     """`caught` has the first run that failed with a mutant alone, and passes without it. Threads may share it."""
 
-    def __init__(self, mutants: Mapping[str, Mutant], run: Runner, report: Callable[[str], object]) -> None:
+    def __init__(
+        self, mutants: Mapping[str, Mutant], run: Runner, report: Callable[[str], object], honest: Sequence[Run] = ()
+    ) -> None:
         self._report = report
+        self._honest = {each.attempt: each for each in honest}
         self._mutants = mutants
         self._run = run
         self.caught: dict[str, Run] = {}
-        self.accusing: list[Run] = []
+
+    @property
+    def accusing(self) -> list[Run]:
         """The runs that the honest server fails, and that therefore catch nothing."""
+        return [each for each in self._honest.values() if each.finding]
 
     def make(self, attempt: Attempt) -> None:
         """Try all mutants that are not caught yet."""
-        left = {name: mutant.places() for name, mutant in self._mutants.items() if name not in self.caught}
-        honest = cache(partial(self._run, attempt, (), HONEST_S_MAX))  # needed only if something fails
-        for group in grouped(left, GROUP_MAX):
-            for name, failed in culprits(group, partial(self._fails, attempt, honest)):
-                if honest().finding:
-                    self.accusing.append(honest())
-                    return
-                if self.caught.setdefault(name, failed) is failed:
-                    self._report(f"{name}: {attempt}: {failed.finding}")
+        for group in self.groups(GROUP_MAX):
+            self.try_group(attempt, group)
 
-    def _fails(self, attempt: Attempt, honest: Callable[[], Run], group: Group) -> Run | None:
+    def groups(self, size_max: int) -> list[Group]:
+        """The mutants that are not caught yet, in groups that can share a run."""
+        left = {name: mutant.places() for name, mutant in self._mutants.items() if name not in self.caught}
+        return grouped(left, size_max)
+
+    def try_group(self, attempt: Attempt, group: Group) -> None:
+        """Try these mutants together, and apart if that fails."""
+        for name, failed in culprits(group, partial(self._fails, attempt)):
+            if self._honest_run(attempt).finding:
+                return
+            if self.caught.setdefault(name, failed) is failed:
+                self._report(f"{name}: {attempt}: {failed.finding}")
+
+    def _honest_run(self, attempt: Attempt) -> Run:
+        """Made only once something has failed."""
+        if attempt not in self._honest:
+            self._honest[attempt] = self._run(attempt, (), HONEST_S_MAX)
+        return self._honest[attempt]
+
+    def _fails(self, attempt: Attempt, group: Group) -> Run | None:
         changes = [change for name in group if name not in self.caught for change in self._mutants[name].change]
         if not changes:
             return None  # another thread has caught them meanwhile
         done = self._run(attempt, changes, USUAL_S_MAX)
-        if done.finding == HUNG and (cpu_s_max := hangs_after_s(honest())) > USUAL_S_MAX:
+        if done.finding == HUNG and (cpu_s_max := hangs_after_s(self._honest_run(attempt))) > USUAL_S_MAX:
             done = self._run(attempt, changes, cpu_s_max)
         return done if done.finding else None
 

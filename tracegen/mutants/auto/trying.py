@@ -79,9 +79,9 @@ class Trials:
         self._run = run
         self._honest_file, self._file = kept / "honest.ndjson", kept / "tried.ndjson"
         self._probed: list[Change] = []
-        self.honest = {each.attempt: each for each in _read(self._honest_file, Run)}
+        self.honest = {each.attempt: each for each in read_lines(self._honest_file, Run)}
         self._runs: defaultdict[str, dict[Attempt, Run]] = defaultdict(dict)
-        for entry in _read(self._file, _Entry):
+        for entry in read_lines(self._file, _Entry):
             self._note(entry)
 
     def measure(self, attempt: Attempt) -> None:
@@ -89,7 +89,7 @@ class Trials:
         if attempt not in self.honest:
             self._probed = self._probed or _probed(list(self._made.values()))
             self.honest[attempt] = self._run(attempt, self._probed, HONEST_S_MAX)
-            _append(self._honest_file, self.honest[attempt])
+            append_line(self._honest_file, self.honest[attempt])
 
     def try_alone(self, made: Made) -> None:
         """Try a mutant in a cheap run where it often makes a difference, then in the run that is most about its module.
@@ -141,7 +141,7 @@ class Trials:
         run = self._run(attempt, [self._made[name].change for name in group], hangs_after_s(self.honest[attempt]))
         if not run.finding or len(group) == 1:
             self._note(_Entry(group, run))
-            _append(self._file, _Entry(group, run))
+            append_line(self._file, _Entry(group, run))
         return run if run.finding else None
 
     def _note(self, entry: _Entry) -> None:
@@ -159,10 +159,12 @@ def _probed(made: Sequence[Made]) -> list[Change]:
     return [Change(file, source, with_probes(source, by_file[file])) for file, source in sources.items()]
 
 
-def _read(file: Path, kind: type[Line]) -> list[Line]:
+def read_lines(file: Path, kind: type[Line]) -> list[Line]:
+    """The results that are kept in a file; none if it is missing."""
     return msgspec.json.Decoder(kind).decode_lines(file.read_bytes()) if file.exists() else []
 
 
-def _append(file: Path, line: object) -> None:
+def append_line(file: Path, line: object) -> None:
+    """Keep one more result. Threads may share the file."""
     with file.open("ab", buffering=0) as lines:
         lines.write(msgspec.json.encode(line) + b"\n")
