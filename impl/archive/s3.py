@@ -8,8 +8,8 @@ SHA-256, which S3 checks, and `remote.py` checks what is read once it has the wh
 import asyncio
 import base64
 import contextlib
-from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from datetime import datetime
 from email.utils import parsedate_to_datetime
 from typing import Any, Final, ParamSpec, TypeVar, cast
@@ -86,7 +86,7 @@ def _client(settings: S3Settings, connections: int) -> Any:
 class S3Bucket:
     """See `bucket.Bucket`. `threads` limits concurrent requests, including abandoned ones that are still running."""
 
-    def __init__(self, client: Any, name: str, threads: ThreadPoolExecutor, attempt_s: float, clock: Clock) -> None:
+    def __init__(self, client: Any, name: str, threads: Executor, attempt_s: float, clock: Clock) -> None:
         self._client = client
         self._name = name
         self._threads = threads
@@ -167,15 +167,15 @@ class S3Bucket:
     async def abort_upload(self, key: str, upload: str) -> None:
         # a part that arrives after the abort is stored, and billed
         if sending := self._sending.pop(upload, None):
-            await asyncio.wait([asyncio.ensure_future(asyncio.wrap_future(each)) for each in sending])
+            await _ended(sending)
         with contextlib.suppress(NotInArchive):
             await self._call("abort_multipart_upload", {"Key": key, "UploadId": upload})
 
     async def close(self) -> None:
         """Wait for requests in flight, but at most CLOSE_S: later answers are lost."""
-        under_way = [asyncio.wrap_future(request) for request in tuple(self._under_way)]
-        if under_way:
-            await asyncio.wait(under_way, timeout=CLOSE_S)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(CLOSE_S):
+                await _ended(tuple(self._under_way))
         self._threads.shutdown(wait=False, cancel_futures=True)
 
     async def _check_bucket(self) -> None:
@@ -217,6 +217,11 @@ class S3Bucket:
         if len(piece) != min(stop, about.size_bytes) - start:
             raise ArchiveUnavailable(f"get_object {key}: {len(piece)} bytes came of {given['Range']}")
         return about, bytes(piece)
+
+
+async def _ended(requests: Iterable[Future[Any]]) -> None:
+    """Wait for requests whose errors their senders get, or no longer want."""
+    await asyncio.gather(*map(asyncio.wrap_future, requests), return_exceptions=True)
 
 
 def _described(label: Label) -> dict[str, Any]:
