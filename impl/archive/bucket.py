@@ -1,5 +1,5 @@
-"""A bucket at the level of single S3 requests: each method sends one request, once. `s3.py`, `directory.py` and the
-simulator implement it; `remote.py` builds an archive on it.
+"""A bucket at the level of single S3 requests: each method sends one request, once. `s3.py` and `directory.py`
+implement it; `remote.py` builds an archive on it.
 
 Failures are errors of `impl.errors`: ArchiveUnavailable (no answer, or the bucket itself failed; a write may have
 happened), ArchiveThrottled, NotInArchive, ArchiveChanged, ArchiveCorrupted (the bytes received do not match their

@@ -1,7 +1,7 @@
 """The interface of every archive: what it promises, and what may be requested of it.
 
-An archive is external to the node, like everything behind the interfaces of `impl/doors.py`. S3 (`s3.py`), a directory
-(`directory.py`) and the simulator implement it, and `integration/test_archive.py` tests that they do.
+An archive is external to the node, like everything behind the interfaces of `impl/doors.py`. S3 (`s3.py`) and a
+directory (`directory.py`) implement it, and `integration/test_archive.py` tests that they do.
 
 An object has a key, a body, a content type and a little metadata, and is always replaced as a whole. Writes are atomic:
 a reader sees one object or the other, never a mixture. Reads and lists see every write that was acknowledged before

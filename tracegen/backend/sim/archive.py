@@ -1,8 +1,8 @@
 """The simulated archive: S3 in memory, in virtual time, with outages, throttling and lost answers.
 
 It belongs to no node: a request in flight survives its sender, and stored objects survive all nodes. Each node has its
-own `Access` (`impl.archive.bucket.Bucket`), which can be cut off separately, and uses it through the server's own
-`impl.archive.remote.RemoteArchive`. All randomness comes from one seeded source.
+own route to it, which can be cut off separately, and uses it through the server's own S3 client (`boto.py`).
+All randomness comes from one seeded source.
 """
 
 import asyncio
@@ -12,25 +12,21 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, Literal, TypeVar, cast
+from typing import Final, Literal
 
-from impl.archive.bucket import ALWAYS, Condition, Label, UploadedPart
-from impl.archive.face import Archived, Page
-from impl.errors import (
-    AmberioError,
-    ArchiveRefused,
-    ArchiveThrottled,
-    ArchiveUnavailable,
-)
+from impl.archive.bucket import ALWAYS, Bucket, Label
+from impl.archive.face import Archived
+from impl.archive.s3 import S3Bucket
 from tracegen.archive.face import Change, Existing, Held, Outage, Way
 from tracegen.backend.face import Crossing
+from tracegen.backend.sim.boto import Fields, Request, SimClient
+from tracegen.backend.sim.doors import SimClock
 from tracegen.backend.sim.loop import SimLoop
-from tracegen.backend.sim.shelf import Shelf, generation_of, sha256_of
+from tracegen.backend.sim.shelf import Failure, Shelf, generation_of, sha256_of
 
 LATENCY_S: Final = (0.005, 0.05)
 BYTES_PER_S: Final = 20e6
 
-Answer = TypeVar("Answer")
 WRITES: Final = ("put_object", "delete_object", "complete_upload")
 FASTEST_LATE: Final = 0.3
 """A late request is delayed by at least this share of `late_s`."""
@@ -90,9 +86,10 @@ class SimBucket:
         self._ways = {node: Way() for node in nodes}
         self._left_in_silence: list[_Asked] = []
 
-    def access(self, name: str) -> "Access":
+    def access(self, name: str) -> Bucket:
         """The bucket as this node reaches it. While the name is in `cut_off`, the node sees a silent outage."""
-        return Access(self, self._shelf, name)
+        client = SimClient(self._shelf, partial(self._send, name))
+        return S3Bucket(client, "simulated", client, FOR_EVER_S, SimClock(self._loop))
 
     # -- for the harness
 
@@ -125,20 +122,17 @@ class SimBucket:
         waiting = [asked for asked in self._left_in_silence if asked.name == node]
         self._left_in_silence = [asked for asked in self._left_in_silence if asked.name != node]
         for asked in waiting:
-            asked.settle(None, ArchiveUnavailable(f"{asked.operation}: the connection broke"))
+            asked.settle(Failure())
 
     async def try_way(self, node: str, patience_s: float) -> Crossing:
         began_s = self._loop.time()
-        result: Literal["answered", "broken", "stalled"] = "answered"
+        result: Literal["answered", "broken", "stalled"]
         try:
             async with asyncio.timeout(patience_s):
-                await self.ask(node, "list_objects", partial(self._shelf.list_objects, "", None, 1))
+                reply = await self._send(node, Request("list_objects", dict))
+            result = "broken" if reply == Failure() else "answered"
         except TimeoutError:
             result = "stalled"
-        except ArchiveUnavailable:
-            result = "broken"
-        except AmberioError:
-            pass  # it answers
         return Crossing(result, (self._loop.time() - began_s) * 1000)
 
     async def contents(self) -> dict[str, Held]:
@@ -156,20 +150,14 @@ class SimBucket:
 
     # -- a request in flight
 
-    async def ask(
-        self, name: str, operation: str, step: Callable[[], Answer], size_bytes: int = 0, key: str = ""
-    ) -> Answer:
-        """Carry out a request with a body of this size. Raises what an S3 client would raise."""
-        asked = _Asked(name, operation, step, self._loop.create_future(), self._loop.time(), key)
+    def _send(self, name: str, request: Request) -> "asyncio.Future[Fields | Failure]":
+        asked = _Asked(name, request, self._loop.create_future(), self._loop.time())
         slow_s = self._draw.random() * self.faults.slow_s
         if slow_s:
             self.done["slow"] += 1
         slow_s += self._slow_s_of_way(name)
-        self._later(slow_s, size_bytes, lambda: self._arrive(asked))
-        answer, error = await asked.answered
-        if error is not None:
-            raise error
-        return cast(Answer, answer)
+        self._later(slow_s, request.size_bytes, lambda: self._arrive(asked))
+        return asked.answered
 
     def _arrive(self, asked: "_Asked") -> None:
         fate = self._draw_fate(asked.operation)
@@ -178,9 +166,9 @@ class SimBucket:
         way = self._ways.get(asked.name)
         if way is not None and (asked.key in self.refused_keys or way.faults.refuses(asked.key)):
             way.done["refuse"] += 1
-            fate = _Fate(False, ArchiveRefused(f"{asked.operation} {asked.key}: 403 AccessDenied"))
+            fate = _Fate(False, Failure(403, "AccessDenied"))
         elif asked.key in self.failing_keys:
-            fate = _Fate(False, ArchiveUnavailable(f"{asked.operation} {asked.key}: 500 InternalError"))
+            fate = _Fate(False, Failure(500, "InternalError"))
         else:
             fate = self._draw_fate_of_way(asked) or fate
         if fate.late_s:
@@ -191,7 +179,7 @@ class SimBucket:
     def _hold_back(self, asked: "_Asked", fate: "_Fate") -> None:
         self.late += 1
         if not fate.is_silent:
-            asked.settle(None, fate.error)
+            asked.settle(Failure())
         self._later(fate.late_s, 0, lambda: self._arrive_late(asked))
 
     def _arrive_late(self, asked: "_Asked") -> None:
@@ -201,28 +189,29 @@ class SimBucket:
 
     def _carry_out(self, asked: "_Asked", fate: "_Fate") -> None:
         if self._loop.time() - asked.at_s > self._life_s:
-            fate = _Fate(False, ArchiveRefused(f"{asked.operation}: 403 RequestTimeTooSkewed"))
+            fate = _Fate(False, Failure(403, "RequestTimeTooSkewed"))
         self.requests[asked.operation] += 1
         self.in_flight += 1
         self.in_flight_most = max(self.in_flight, self.in_flight_most)
-        answer, error = None, fate.error
+        answer: Fields = {}
+        error = fate.error
         if fate.is_done:
             self._shelf.sent_at_s = asked.at_s
             try:
                 answer = asked.step()
-            except AmberioError as refusal:
+            except Failure as refusal:
                 error = error or refusal
             if asked.operation in WRITES:
                 self.on_change()
-        size_bytes = len(answer[1]) if isinstance(answer, tuple) else 0
-        self._later(0.0, size_bytes, lambda: self._leave(asked, answer, error, fate.is_silent))
+        size_bytes = answer["ContentLength"] if "Body" in answer else 0
+        self._later(0.0, size_bytes, lambda: self._leave(asked, error or answer, fate.is_silent))
 
-    def _leave(self, asked: "_Asked", answer: object, error: AmberioError | None, is_silent: bool) -> None:
+    def _leave(self, asked: "_Asked", reply: Fields | Failure, is_silent: bool) -> None:
         self.in_flight -= 1
         if is_silent:
             self._leave_in_silence(asked)
         elif not self._is_kept_away(asked):
-            asked.settle(answer, error)
+            asked.settle(reply)
 
     def _leave_in_silence(self, asked: "_Asked") -> None:
         if asked.name in self._ways:
@@ -239,8 +228,7 @@ class SimBucket:
             return False
         self.done["outage"] += 1
         if outage == "refuses":
-            error = ArchiveUnavailable(f"{asked.operation}: the connection was refused")
-            self._later(0.0, 0, lambda: asked.settle(None, error))
+            self._later(0.0, 0, lambda: asked.settle(Failure()))
         else:
             self._leave_in_silence(asked)
         return True
@@ -262,10 +250,10 @@ class SimBucket:
         if not (faults.throttle or faults.lose or faults.cut or late):
             return None
         chance, is_half = self._draw.random(), self._draw.random() < 0.5
-        broke = ArchiveUnavailable(f"{operation}: the connection broke")
+        broke = Failure()
         late_s = self._draw.uniform(FASTEST_LATE, 1.0) * faults.late_s
         shares: Sequence[tuple[float, str, _Fate]] = (
-            (faults.throttle, "throttle", _Fate(False, ArchiveThrottled(f"{operation}: 503 SlowDown"))),
+            (faults.throttle, "throttle", _Fate(False, Failure(503, "SlowDown"))),
             (faults.cut, "cut", _Fate(is_half, broke)),
             (faults.lose, "lose", _Fate(True, broke, is_silent=is_half)),
             (late, "late", _Fate(True, broke, is_silent=is_half, late_s=late_s)),
@@ -282,20 +270,20 @@ class SimBucket:
         faults = self.faults
         if faults.refuse:
             self.done["refuse"] += 1
-            return _Fate(False, ArchiveRefused(f"{operation}: 403 InvalidAccessKeyId"))
+            return _Fate(False, Failure(403, "InvalidAccessKeyId"))
         if faults.only and operation not in faults.only:
             return _Fate(True, None)
         throttled = faults.throttle
         failed = throttled + faults.fail
         if chance < throttled:
             self.done["throttle"] += 1
-            return _Fate(False, ArchiveThrottled(f"{operation}: 503 SlowDown", faults.retry_after_s))
+            return _Fate(False, Failure(503, "SlowDown", faults.retry_after_s))
         if chance < failed:
             self.done["fail"] += 1
-            return _Fate(is_half, ArchiveUnavailable(f"{operation}: 500 InternalError"))
+            return _Fate(is_half, Failure(500, "InternalError"))
         if chance < failed + faults.lose:
             self.done["lose"] += 1
-            return _Fate(True, ArchiveUnavailable(f"{operation}: the connection broke"), is_silent=is_half)
+            return _Fate(True, Failure(), is_silent=is_half)
         return _Fate(True, None)
 
     def _later(self, more_s: float, size_bytes: int, step: Callable[[], None]) -> None:
@@ -313,7 +301,7 @@ class _Fate:
     """
 
     is_done: bool
-    error: AmberioError | None
+    error: Failure | None
     is_silent: bool = False
     late_s: float = 0.0
 
@@ -321,68 +309,13 @@ class _Fate:
 class _Asked:
     """A request, and the future of its sender, which may be gone."""
 
-    def __init__(
-        self,
-        name: str,
-        operation: str,
-        step: Callable[[], object],
-        answered: "asyncio.Future[tuple[object, AmberioError | None]]",
-        at_s: float,
-        key: str = "",
-    ) -> None:
-        self.key = key
+    def __init__(self, name: str, request: Request, answered: "asyncio.Future[Fields | Failure]", at_s: float) -> None:
         self.name = name
-        self.operation = operation
-        self.step = step
+        self.operation, self.step, self.key, _ = request
         self.answered = answered
         self.at_s = at_s
 
-    def settle(self, answer: object, error: AmberioError | None) -> None:
-        # the error is passed as a value: if nobody awaits the future, an exception would be logged as never retrieved
+    def settle(self, reply: Fields | Failure) -> None:
+        # a failure is passed as a value: if nobody awaits the future, an exception would be logged as never retrieved
         if not self.answered.done():
-            self.answered.set_result((answer, error))
-
-
-class Access:
-    """The bucket as one node reaches it; see `impl.archive.bucket.Bucket`."""
-
-    def __init__(self, bucket: SimBucket, shelf: Shelf, name: str) -> None:
-        self._bucket = bucket
-        self._shelf = shelf
-        self._name = name
-
-    async def put_object(self, key: str, body: bytes, sha256: str, label: Label, condition: Condition) -> str:
-        step = partial(self._shelf.put_object, key, body, label, condition)
-        return await self._ask("put_object", step, len(body), key)
-
-    async def get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[Archived, bytes]:
-        return await self._ask("get_object", partial(self._shelf.get_object, key, start, stop, if_match), key=key)
-
-    async def head_object(self, key: str) -> Archived:
-        return await self._ask("head_object", partial(self._shelf.head_object, key), key=key)
-
-    async def delete_object(self, key: str, if_match: str | None) -> None:
-        await self._ask("delete_object", partial(self._shelf.delete_object, key, if_match), key=key)
-
-    async def list_objects(self, prefix: str, after: str | None, limit: int) -> Page:
-        return await self._ask("list_objects", partial(self._shelf.list_objects, prefix, after, limit))
-
-    async def create_upload(self, key: str, label: Label) -> str:
-        return await self._ask("create_upload", partial(self._shelf.create_upload, key, label), key=key)
-
-    async def upload_part(self, key: str, upload: str, number: int, body: bytes, sha256: str) -> UploadedPart:
-        step = partial(self._shelf.upload_part, upload, number, body, sha256)
-        return await self._ask("upload_part", step, len(body), key)
-
-    async def complete_upload(self, key: str, upload: str, parts: Sequence[UploadedPart], condition: Condition) -> str:
-        step = partial(self._shelf.complete_upload, upload, parts, condition)
-        return await self._ask("complete_upload", step, key=key)
-
-    async def abort_upload(self, key: str, upload: str) -> None:
-        await self._ask("abort_upload", partial(self._shelf.abort_upload, upload))
-
-    async def close(self) -> None:
-        return None
-
-    async def _ask(self, operation: str, step: Callable[[], Answer], size_bytes: int = 0, key: str = "") -> Answer:
-        return await self._bucket.ask(self._name, operation, step, size_bytes, key)
+            self.answered.set_result(reply)

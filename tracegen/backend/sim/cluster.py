@@ -173,7 +173,7 @@ class SimCluster:
                 self.network,
                 self._disks[name],
                 random.Random(f"{seed}/node/{name}"),
-                self._bucket.access(name) if self._bucket is not None else None,
+                self._bucket,
                 archive_limits,
             )
             for name in self._names

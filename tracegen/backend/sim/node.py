@@ -24,7 +24,6 @@ from impl.api.iceberg.catalog.files import Objects
 from impl.api.native import NativeApi
 from impl.api.s3.api import S3Api
 from impl.api.s3.jobs.courier import Courier
-from impl.archive.bucket import Bucket
 from impl.archive.face import Archive
 from impl.archive.remote import RemoteArchive
 from impl.archive.retries import Limits as ArchiveLimits
@@ -40,6 +39,7 @@ from impl.node.life.running import Running
 from impl.node.life.start import start_node
 from impl.server.lakehouse import Lakehouse
 from impl.storage.uses import Part
+from tracegen.backend.sim.archive import SimBucket
 from tracegen.backend.sim.audit import digests_in
 from tracegen.backend.sim.disks import SimDisks
 from tracegen.backend.sim.doors import Dialler, NoLock, SimClock, SimRandom
@@ -108,7 +108,7 @@ class SimNode:
         network: SimNetwork,
         disk: SimDisk | SimDisks,
         draw: random.Random,
-        bucket: Bucket | None = None,
+        bucket: SimBucket | None = None,
         archive_limits: ArchiveLimits | None = None,
     ) -> None:
         self.name = name
@@ -291,7 +291,7 @@ class SimNode:
         assert self._bucket is not None, f"{self.name} asks for an archive that the scenario does not have"
         if not was_there and (self.disk.is_replaced or self._settings.node(self.name).is_added):
             self.violations[f"{self.name} came later, and would take an unmounted directory for a new archive"] = None
-        return RemoteArchive(self._bucket, self._archive_limits, self.clock, self._random)
+        return RemoteArchive(self._bucket.access(self.name), self._archive_limits, self.clock, self._random)
 
     async def _stop(self, now: _Incarnation, running: Running) -> None:
         """Does what `impl/server/main.py` does on SIGTERM, in the node's own context."""

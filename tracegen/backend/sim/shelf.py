@@ -3,19 +3,23 @@
 import hashlib
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 
-from impl.archive.bucket import Condition, Label, UploadedPart
+from impl.archive.bucket import Condition, Label
 from impl.archive.face import Archived, Listed, Page
-from impl.errors import (
-    ArchiveChanged,
-    ArchiveRefused,
-    NotInArchive,
-    RangeNotSatisfiable,
-)
 from impl.model import PART_BYTES
 from tracegen.archive.face import Change
 from tracegen.backend.sim.doors import EPOCH_MS
 from tracegen.systems.amberio.archive.metadata import GENERATION, SHIP
+
+
+@dataclass
+class Failure(Exception):
+    """An error as S3 answers it. Without a status, the connection was refused or broke."""
+
+    status: int | None = None
+    code: str = ""
+    retry_after_s: float | None = None
 
 
 class _Upload:
@@ -26,7 +30,7 @@ class _Upload:
 
 
 class Shelf:
-    """The content of the bucket. Each method is an S3 request, carried out at one instant."""
+    """The content of the bucket. Each method is an S3 request, carried out at one instant, and may raise Failure."""
 
     def __init__(self, now_s: Callable[[], float]) -> None:
         self.changes: list[Change] = []
@@ -46,8 +50,8 @@ class Shelf:
         about, content = self._of(key)
         if if_match is not None:
             self._check(key, Condition(if_match))
-        if start and start >= len(content):
-            raise RangeNotSatisfiable(f"{key} has {len(content)} bytes, none from {start}")
+        if start >= len(content):
+            raise Failure(416, "InvalidRange")
         return about, content[start:stop]
 
     def head_object(self, key: str) -> Archived:
@@ -72,26 +76,28 @@ class Shelf:
         self.uploads[f"upload-{self._uploads_made}"] = _Upload(key, label)
         return f"upload-{self._uploads_made}"
 
-    def upload_part(self, upload: str, number: int, body: bytes, sha256: str) -> UploadedPart:
+    def upload_part(self, upload: str, number: int, body: bytes) -> str:
         etag = hashlib.md5(body, usedforsecurity=False).hexdigest()
         self._upload(upload).parts[number] = (etag, body)
-        return UploadedPart(number, etag, sha256)
+        return etag
 
-    def complete_upload(self, upload: str, parts: Sequence[UploadedPart], condition: Condition) -> str:
+    def complete_upload(self, upload: str, parts: Sequence[tuple[int, str]], condition: Condition) -> str:
+        """`parts` has the number and the etag of each."""
         begun = self._upload(upload)
         bodies = []
-        for part in parts:
-            etag, body = begun.parts.get(part.number, ("", b""))
-            if etag != part.etag:
-                raise ArchiveRefused(f"{upload} has no part {part.number} with the etag {part.etag}")
+        for number, named in parts:
+            etag, body = begun.parts.get(number, ("", b""))
+            if etag != named:
+                raise Failure(400, "InvalidPart")
             bodies.append(body)
-        etags = hashlib.md5("".join(part.etag for part in parts).encode(), usedforsecurity=False).hexdigest()
+        etags = hashlib.md5("".join(etag for _, etag in parts).encode(), usedforsecurity=False).hexdigest()
         etag = self._store(begun.key, b"".join(bodies), f"{etags}-{len(parts)}", begun.label, condition)
         del self.uploads[upload]
         return etag
 
     def abort_upload(self, upload: str) -> None:
-        self.uploads.pop(upload, None)
+        self._upload(upload)
+        del self.uploads[upload]
 
     def _store(self, key: str, content: bytes, etag: str, label: Label, condition: Condition) -> str:
         self._check_write(key, condition, label)
@@ -108,7 +114,7 @@ class Shelf:
     def _check_write(self, key: str, condition: Condition, label: Label | None) -> None:
         try:
             self._check(key, condition)
-        except ArchiveChanged:
+        except Failure:
             self._log_change(key, None, condition, label, is_refused=True)
             raise
 
@@ -134,18 +140,18 @@ class Shelf:
 
     def _of(self, key: str) -> tuple[Archived, bytes]:
         if key not in self.objects:
-            raise NotInArchive(f"there is no {key}")
+            raise Failure(404, "NoSuchKey")
         return self.objects[key]
 
     def _upload(self, upload: str) -> _Upload:
         if upload not in self.uploads:
-            raise NotInArchive(f"there is no {upload}")
+            raise Failure(404, "NoSuchUpload")
         return self.uploads[upload]
 
     def _check(self, key: str, condition: Condition) -> None:
-        etag = self.objects[key][0].etag if key in self.objects else None
-        if (condition.if_match not in (None, etag)) or (condition.if_absent and etag is not None):
-            raise ArchiveChanged(f"{key} has the etag {etag}")
+        is_another = condition.if_match is not None and self._of(key)[0].etag != condition.if_match
+        if is_another or (condition.if_absent and key in self.objects):
+            raise Failure(412, "PreconditionFailed")
 
 
 def sha256_of(content: bytes) -> str:

@@ -50,12 +50,12 @@ ON_REAL_NODES: Final = (
     *("archive-in-a-directory", "archive-large-objects", "archive-lost-answers", "archive-refuses-keys"),
     "archive-taken-over",
 )
-"""Scenarios that also run on processes, for what the simulator replaces: the client of S3, and the real doors."""
+"""Scenarios that also run on processes, for what the simulator replaces: boto3, and the real doors."""
 HUNG: Final = "the run does not end"
 WALL_S_MAX: Final = 300
 """For a mutant that waits for ever on a real thread, and so uses no processor time."""
 _PRELOADED: Final = (
-    *("apsw", "awscrt.checksums", "botocore.exceptions", "cryptography.hazmat.primitives.ciphers.aead"),
+    *("apsw", "awscrt.checksums", "boto3.session", "cryptography.hazmat.primitives.ciphers.aead"),
     *("prometheus_client", "structlog", "tornado.web", "yaml", "tracegen.run", __name__),
 )
 _of_thread: Final = threading.local()
