@@ -1,5 +1,6 @@
 """Generated mutants: which ones are made, and the results of trying them."""
 
+from collections import Counter
 from collections.abc import Sequence
 from itertools import product
 from pathlib import Path
@@ -10,7 +11,7 @@ import pytest
 
 from tracegen.errors import HarnessError
 from tracegen.mutants import catalogue
-from tracegen.mutants.auto import command, probes
+from tracegen.mutants.auto import command, probes, trying
 from tracegen.mutants.auto.attempts import HUNG, Attempt, Run, run
 from tracegen.mutants.auto.command import made_in, sample_of
 from tracegen.mutants.auto.everywhere import Search
@@ -100,7 +101,7 @@ def test_a_run_has_only_its_own_changes_and_is_ended_if_it_hangs() -> None:
     assert finding("any(iter(int, 1))", cpu_s_max=0.5) == HUNG
 
 
-MADE = [one for one in made_in([CHANGE]) if one.probe and (one.file, one.code, one.what) not in argued()][::20]
+MADE = [one for one in made_in([CHANGE]) if one.probe and one.key not in argued()][::20]
 EASY, HARD, UNREACHED, *SURVIVORS = MADE
 CHEAP, COSTLY, FAILING = ATTEMPTS = Attempt(1), Attempt(2), Attempt(3)
 
@@ -147,10 +148,14 @@ def test_a_sample_does_not_depend_on_the_mutants_that_it_leaves_out() -> None:
     assert sample_of(sample_of(made, 30, 1)[::-1], 10, 1) == sample_of(made, 10, 1) != sample_of(made, 10, 2)
 
 
-def test_every_survivor_that_is_argued_is_one_that_is_made() -> None:
-    made = {
-        (one.file, one.code, one.what)
-        for file in {file for file, _, _ in argued()}
-        for one in mutants_of(file, (SOURCES / file).read_text())
-    }
-    assert argued().keys() <= made
+def test_each_argument_is_about_exactly_one_mutant() -> None:
+    made = Counter(one.key for one in made_in(sorted({file for file, *_ in argued()})))
+    assert [key for key in argued() if made[key] != 1] == []
+
+
+def test_an_argument_does_not_keep_its_mutant_from_being_tried(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(trying, "argued", lambda: dict.fromkeys((EASY.key, SURVIVORS[0].key), "Same: we think"))
+    trials = Trials(MADE, tmp_path, scripted)
+    trials.measure(CHEAP)
+    trials.try_together(MADE, CHEAP)
+    assert [trials.result(one).result for one in (EASY, *SURVIVORS[:2])] == ["caught", "argued", "survived"]

@@ -15,7 +15,7 @@ from tracegen.checking import ACCEPTED, REFUSED
 from tracegen.errors import HarnessError
 from tracegen.mutants.auto.attempts import all_attempts, run
 from tracegen.mutants.auto.operators import Made, mutants_of
-from tracegen.mutants.auto.trying import Result, Trials, Tried
+from tracegen.mutants.auto.trying import Result, Trials, Tried, argued
 from tracegen.mutants.catalogue import SOURCES, write_mutant
 from tracegen.progress import Progress
 
@@ -61,7 +61,9 @@ def try_all(modules: Sequence[str], sample: int | None, seed: int, jobs: int, ru
     tried = [trials.result(one) for one in sorted(chosen, key=lambda one: (one.file, one.line))]
     survivors = [one for one in tried if one.result in ("survived", "not reached")]
     for one in survivors:
-        console.print(f"{one.made.file}:{one.made.line}: {one.made.what}: {one.result}; {_patch(one.made, runs)}")
+        console.print(f"{_named(one.made)}: {one.result}; {_patch(one.made, runs)}")
+    for one in (one for one in tried if one.result in ("caught", "hung") and one.made.key in argued()):
+        console.print(f"{_named(one.made)}: {one.result}, so delete its argument; {one.why}")
     console.print(_table(made, tried))
     if as_json:
         echo_json(tried)
@@ -73,6 +75,10 @@ def each_of(what: str, work: Callable[[Item], None], items: Sequence[Item], jobs
     with ThreadPoolExecutor(jobs) as pool:
         for done, _ in enumerate(pool.map(work, items), start=1):
             progress.notify(f"{done} of {len(items)} {what}")
+
+
+def _named(made: Made) -> str:
+    return f"{made.file}:{made.line}{made.within and f', within {made.within}'}: {made.what}"
 
 
 def _patch(made: Made, runs: Path) -> Path:

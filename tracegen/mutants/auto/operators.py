@@ -7,9 +7,10 @@ error messages, assertions, annotations.
 
 import ast
 import hashlib
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from functools import cached_property
-from itertools import groupby, pairwise
+from itertools import pairwise
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -40,7 +41,8 @@ UNSEEN: Final = ("log", "metrics", "_metrics", "counters")
 class Made(msgspec.Struct, frozen=True, dict=True):
     """A mutant: the lines of a file that it changes, a description, and the change itself.
 
-    `code` is the first of the lines. Code outside functions has no `probe`: it may matter in every run.
+    `code` is the first of the lines. If the file has that text in several functions or classes, `within` names this
+    one. Code outside functions has no `probe`: it may matter in every run.
     """
 
     file: str
@@ -49,6 +51,12 @@ class Made(msgspec.Struct, frozen=True, dict=True):
     what: str
     probe: Probe | None
     change: Change
+    within: str
+
+    @property
+    def key(self) -> tuple[str, str, str, str]:
+        """What an argument names it by. No two mutants have the same."""
+        return self.file, self.within, self.code, self.what
 
     @cached_property
     def name(self) -> str:
@@ -62,19 +70,23 @@ class _Edit(NamedTuple):
     text: str
     what: str
     probe: Probe | None
+    within: str
 
 
 def mutants_of(file: str, source: str) -> list[Made]:
     """All mutants of a source file, in line order."""
     made = [_made(file, source, edit) for edit in _Edits(source).edits]
-    return list(_numbered(sorted(made, key=lambda one: (one.line, one.what))))
+    return list(_told_apart(sorted(made, key=lambda one: (one.line, one.what))))
 
 
-def _numbered(made: Sequence[Made]) -> Iterator[Made]:
-    """Equal descriptions in one line get a number from the second on, so that an argument covers only one of them."""
-    for _, alike in groupby(made, key=lambda one: (one.line, one.what)):
-        for number, one in enumerate(alike, start=1):
-            yield one if number == 1 else msgspec.structs.replace(one, what=f"{one.what} ({number})")
+def _told_apart(made: Sequence[Made]) -> Iterator[Made]:
+    """Mutants that would have the same key get a number from the second on."""
+    places = Counter(code for code, _ in {(one.code, one.within) for one in made})
+    seen = Counter[object]()
+    for one in made:
+        seen[one.key] += 1
+        what = one.what if seen[one.key] == 1 else f"{one.what} ({seen[one.key]})"
+        yield msgspec.structs.replace(one, what=what, within=one.within if places[one.code] > 1 else "")
 
 
 class _Edits(ast.NodeVisitor):
@@ -84,6 +96,7 @@ class _Edits(ast.NodeVisitor):
         self.edits: list[_Edit] = []
         self._source = source
         self._runs_on_import = True
+        self._within: list[str] = []
         lines = source.splitlines(keepends=True)
         self._starts = [0]
         for line in lines:
@@ -108,7 +121,9 @@ class _Edits(ast.NodeVisitor):
         self._note(*self._span(node), text, what, Probe(span_of(node), when))
 
     def _note(self, start: int, end: int, text: str, what: str, probe: Probe) -> None:
-        self.edits.append(_Edit(start, end, text, what, None if self._runs_on_import else probe))
+        self.edits.append(
+            _Edit(start, end, text, what, None if self._runs_on_import else probe, ".".join(self._within))
+        )
 
     # -- ignored code
 
@@ -141,12 +156,16 @@ class _Edits(ast.NodeVisitor):
         if node.name in ("collect", "__repr__"):
             return
         was, self._runs_on_import = self._runs_on_import, False
+        self._within.append(node.name)
         self._body(node.body)
+        self._within.pop()
         self._runs_on_import = was
 
     def visit_ClassDef(self, node: ast.ClassDef) -> None:
+        self._within.append(node.name)
         for statement in node.body:
             self.visit(statement)
+        self._within.pop()
 
     # -- mutations
 
@@ -280,4 +299,4 @@ def _made(file: str, source: str, edit: _Edit) -> Made:
     change = Change(file, source[first:last], source[first : edit.start] + edit.text + source[edit.end : last])
     line = source.count("\n", 0, edit.start) + 1
     code = source.splitlines()[line - 1].strip()
-    return Made(file, line, code, edit.what, edit.probe, change)
+    return Made(file, line, code, edit.what, edit.probe, change, edit.within)

@@ -48,6 +48,7 @@ class Argued(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     code: str
     changes: tuple[str, ...]
     why: str
+    within: str = ""
 
 
 class _Entry(msgspec.Struct, frozen=True):
@@ -58,11 +59,12 @@ class _Entry(msgspec.Struct, frozen=True):
 
 
 @cache
-def argued() -> dict[tuple[str, str, str], str]:
-    """The reason why a mutant may survive, by its file, line of code and change."""
+def argued() -> dict[tuple[str, str, str, str], str]:
+    """The reason why a mutant may survive, by `Made.key`."""
     packages = (each.read_bytes() for each in ARGUED.glob("*.toml"))
     files = (item for each in packages for item in msgspec.toml.decode(each, type=dict[str, list[Argued]]).items())
-    return {(file, one.code, what): one.why for file, own in files for one in own for what in one.changes}
+    entries = ((file, one) for file, own in files for one in own)
+    return {(file, one.within, one.code, what): one.why for file, one in entries for what in one.changes}
 
 
 def hangs_after_s(honest: Run) -> float:
@@ -125,7 +127,7 @@ class Trials:
         if found := next((run for run in runs if run.finding), None):
             result: Result = "hung" if found.finding == HUNG else "caught"
             return Tried(made, result, len(runs), f"{found.attempt}: {found.finding}")
-        if why := argued().get((made.file, made.code, made.what)):
+        if why := argued().get(made.key):
             return Tried(made, "beyond" if why.startswith("Beyond") else "argued", len(runs), why)
         return Tried(made, "survived" if self._hits(made) else "not reached", len(runs))
 
@@ -135,7 +137,9 @@ class Trials:
         return {run.attempt: hits for run in passed if (hits := run.hits.get(made.name, 0) if made.probe else 1)}
 
     def _is_open(self, made: Made, attempt: Attempt) -> bool:
-        return attempt not in self._runs[made.name] and self.result(made).result == "survived"
+        """An argument may be wrong, so its mutant is tried like any other."""
+        runs = self._runs[made.name]
+        return attempt not in runs and not any(run.finding for run in list(runs.values()))
 
     def _fails(self, attempt: Attempt, group: Group) -> Run | None:
         run = self._run(attempt, [self._made[name].change for name in group], hangs_after_s(self.honest[attempt]))
