@@ -4,12 +4,14 @@ from collections import OrderedDict
 from collections.abc import Callable
 from typing import Final
 
-from impl.model import Register
+from impl.model import Head, Register, Version
 
 ENTRY_BYTES: Final = 700
 """The estimated size of an entry without its path and body: head, ballots, a few recent writes."""
 RECENT_BYTES: Final = 250
 """The estimated size of each further recent write."""
+VERSION_BYTES: Final = 300
+PART_REF_BYTES: Final = 160
 
 
 class Cache:
@@ -53,7 +55,14 @@ def _size_bytes(path: str, register: Register) -> int:
     size_bytes = ENTRY_BYTES + len(path)
     head = register.head
     if head is not None:
-        size_bytes += RECENT_BYTES * len(head.recent) + 160 * len(head.parts)
-        if head.body is not None:
-            size_bytes += len(head.body)
+        size_bytes += RECENT_BYTES * len(head.recent) + _content_bytes(head)
+        for version in head.older:
+            size_bytes += VERSION_BYTES + _content_bytes(version)
+    return size_bytes
+
+
+def _content_bytes(version: Head | Version) -> int:
+    size_bytes = len(version.body or b"") + PART_REF_BYTES * len(version.parts)
+    for name, value in version.attributes:
+        size_bytes += len(name) + len(value)
     return size_bytes
