@@ -169,5 +169,8 @@ class Refusals:
             return isinstance(error, ObjectRefused) or await self._takes_writes()
         except AmberioError as error:
             return not isinstance(error, OF_THE_CLUSTER)
+        except Exception:  # that may be why it was set aside, and must not block the paths after it
+            log.exception("not shipped", path=path)
+            return True
         log.info("the archive takes what it had refused", path=path)
         return True

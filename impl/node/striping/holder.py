@@ -132,6 +132,11 @@ class Holder:
         failed = [slot for slot in slots if not self._health.is_serving(slot)]
         return Listed(await self._files.names([slot for slot in slots if slot not in failed]), failed)
 
+    async def readable(self, slots: Sequence[int]) -> Listed:
+        """The same without those that could not be read, which repair must take for missing."""
+        listed = await self.listed(slots)
+        return Listed([key for key in listed.names if key not in self._unreadable], listed.failed)
+
     def mark(self, key: Key) -> Mark | None:
         """Mark a file for a new task; None while it is relied on."""
         if key in self._relied_on or key in self._deleting:

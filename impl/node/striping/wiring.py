@@ -176,7 +176,7 @@ class Striping:
             case calls.FindShards(asks, verifies):
                 return await self._holder.find(asks, verifies=verifies)
             case calls.ListShards(slots):
-                return await self._holder.listed(slots)
+                return await self._holder.readable(slots)
             case calls.DenyStripes(asks, epoch):
                 return await self._names.deny(asks, epoch)
             case calls.RetireShard():
