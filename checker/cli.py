@@ -3,13 +3,13 @@
 import gc
 import signal
 import sys
-import traceback
 from typing import Final
 
 import typer
 
 from checker.conditions_command import conditions_command
 from checker.consistency.command import history_command
+from checker.errors import unexpected
 from checker.exit_codes import EXIT_CODES
 from checker.explore_command import explore_command
 from checker.model_command import model_command
@@ -48,7 +48,5 @@ def main() -> None:
     try:
         app()
     except Exception as error:  # Python's own exit code, 1, would mean "refused"
-        frame = traceback.extract_tb(error.__traceback__)[-1]
-        echo(f"could not check: {type(error).__name__}: {error} ({frame.filename}:{frame.lineno})", err=True)
-        echo("Unless the input is damaged, this is a bug in the checker; please report it.", err=True)
+        echo(f"could not check: {unexpected(error)}", err=True)
         sys.exit(2)

@@ -249,7 +249,7 @@ def _first_line(path: Path) -> dict[str, object]:
     with path.open("rb") as file:
         try:
             record = msgspec.json.decode(file.readline(CHUNK_BYTES))
-        except msgspec.DecodeError:
+        except (msgspec.DecodeError, UnicodeDecodeError):
             return {}  # the reader reports it, with the line
     return record if isinstance(record, dict) else {}
 
@@ -354,7 +354,7 @@ class _Reader:
                     prefix, _, cause_seq = cause.rpartition(".")
                     pending.append(prefixes[prefix])
                     pending.append(int(cause_seq))
-            except (msgspec.DecodeError, KeyError, ValueError) as error:
+            except (msgspec.DecodeError, KeyError, ValueError, OverflowError) as error:
                 raise self._error(file, seq, line, error) from error
             add_kind(kind)
             add_key(number)
@@ -435,7 +435,7 @@ class _Reader:
         where = f"{file.path}:{seq}"
         if isinstance(error, msgspec.ValidationError | _Misplaced):
             return CannotCheck(f"{where}: {error}")
-        if isinstance(error, msgspec.DecodeError):
+        if isinstance(error, msgspec.DecodeError | UnicodeDecodeError):
             return CannotCheck(f"{where}: is no JSON object ({error}): {line[:80]!r}")
         head = cast(_Head, self._decode(line))
         if head.event not in self._kind_numbers:

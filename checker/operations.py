@@ -107,14 +107,18 @@ def read_operations(run: Path) -> list[Operation]:
 
 def read_history(run: Path, kind: type[Line]) -> list[Line]:
     """The lines of a run's history, as values of any type that msgspec decodes. Raises CannotCheck."""
-    path = run / HISTORY
+    return read_lines(run / HISTORY, kind, "a run's clients write it")
+
+
+def read_lines(path: Path, kind: type[Line], if_missing: str) -> list[Line]:
+    """The lines of a JSON file. Raises CannotCheck, naming the line, or with this hint if there is no such file."""
     try:
         text = path.read_bytes()
     except OSError as error:
-        raise CannotCheck(f"{path}: {error.strerror}; a run's clients write it") from error
+        raise CannotCheck(f"{path}: {error.strerror}; {if_missing}") from error
     try:
         return msgspec.json.Decoder(kind).decode_lines(text)
-    except msgspec.MsgspecError:
+    except (msgspec.MsgspecError, UnicodeDecodeError):
         raise CannotCheck(_first_fault(path, text, kind)) from None
 
 
@@ -124,6 +128,6 @@ def _first_fault(path: Path, text: bytes, kind: type[Line]) -> str:
         try:
             if line.strip():
                 decode(line)
-        except msgspec.MsgspecError as error:
+        except (msgspec.MsgspecError, UnicodeDecodeError) as error:
             return f"{path}:{number}: {error}"
     return f"{path}: not lines of JSON"

@@ -15,13 +15,21 @@ from checker.operations import HISTORY, Operation
 INSTALLED: Final = Path(__file__).resolve().parent.parent
 
 
+class ArchiveKeys(msgspec.Struct, frozen=True):
+    """A key in the archive is `prefix` followed by a path. Only paths that begin with `paths` are checked."""
+
+    prefix: str
+    paths: str
+
+
 class RunFile(msgspec.Struct, frozen=True):
     """The part of run.json that the checker reads; a run made by hand may have none.
 
     `operations` counts the clients' operations by outcome, `clients` has the number of each client's last operation,
     and `stopped` lists the nodes that ended cleanly when the run was over. `unchecked` is what its final checks
     left out. `manifest` is the path of the manifest that judges it. With `traces_only`, it need not have the history
-    that the manifest would check.
+    that the manifest would check. `final_readers` are the clients that read when all faults were healed, each request
+    until it succeeded. With `archive`, the run has a record of the writes that arrived there.
     """
 
     id: str = ""
@@ -36,6 +44,8 @@ class RunFile(msgspec.Struct, frozen=True):
     operations: dict[str, int] = {}
     clients: dict[str, int] = {}
     stopped: list[str] = []
+    final_readers: list[str] = []
+    archive: ArchiveKeys | None = None
 
 
 def read_run_file(run_dir: Path) -> RunFile:
@@ -70,7 +80,8 @@ def manifest_of(run_dir: Path) -> Path:
 def contradictions(run: RunFile, traces: Traces, operations: Sequence[Operation]) -> Iterator[str]:
     """Contradictions between the records of a run, one line each."""
     yield from _miscounted(run, operations)
-    yield from _unstopped(run, traces)
+    yield from _unread(run, operations)
+    yield from unstopped(run, traces)
 
 
 def _miscounted(run: RunFile, operations: Sequence[Operation]) -> Iterator[str]:
@@ -92,7 +103,18 @@ def _miscounted(run: RunFile, operations: Sequence[Operation]) -> Iterator[str]:
             )
 
 
-def _unstopped(run: RunFile, traces: Traces) -> Iterator[str]:
+def _unread(run: RunFile, operations: Sequence[Operation]) -> Iterator[str]:
+    """What cannot be read when nothing is broken is lost."""
+    for client in run.final_readers:
+        last = {(each.kind, each.path, each.of_version): each for each in operations if each.client == client}
+        if not last:
+            yield f"by run.json {client} made final reads, but {HISTORY} has none"
+        for read in last.values():
+            if read.outcome != "ok":
+                yield f"the final {read.kind} of {read.path} never succeeded: {read.id} has status {read.status}"
+
+
+def unstopped(run: RunFile, traces: Traces) -> Iterator[str]:
     """Nodes that ended cleanly, but whose last trace does not show it."""
     last = {file.node: file for file in traces.files}  # files are sorted by incarnation, so the last one wins
     for node in run.stopped:

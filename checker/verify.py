@@ -17,11 +17,11 @@ from checker import manifest as manifests
 from checker import tlc
 from checker.behaviours import behaviours_of, only_since, read_traces
 from checker.coverage import never_taken
-from checker.errors import CannotCheck
+from checker.errors import CannotCheck, unexpected
 from checker.load import Traces
 from checker.manifest import Manifest
 from checker.replay import Replay, Replayed
-from checker.run_file import RunFile, manifest_of, read_run_file
+from checker.run_file import RunFile, manifest_of, read_run_file, unstopped
 from checker.untrusted import require_regular_files
 from checker.verdict import Refusal, Verdict
 
@@ -67,7 +67,7 @@ class Stages:
 
 
 def verify(run_dir: Path, options: Options, notify: Callable[[str], None] = lambda stage: None) -> Verdict:
-    """Return the verdict on a run. Never raises CannotCheck: its message goes into the verdict's `reasons`."""
+    """Return the verdict on a run. Never raises: the message of an error goes into the verdict's `reasons`."""
     began = time.monotonic()
     verdict = Verdict(
         status="unchecked",
@@ -94,6 +94,8 @@ def verify(run_dir: Path, options: Options, notify: Callable[[str], None] = lamb
             _verify(run_dir, options, verdict, stages, tool, jvms)
     except CannotCheck as error:
         verdict.reasons.append(str(error))
+    except Exception as error:  # without a verdict, an earlier one would stay in the run's directory
+        verdict.reasons.append(unexpected(error))
     if verdict.refused or verdict.history or verdict.problems:
         verdict.status = "refused"
     elif not verdict.reasons:
@@ -129,7 +131,7 @@ def _verify(run_dir: Path, options: Options, verdict: Verdict, stages: Stages, t
         verdict.notes.append("events are ordered by clock where no cause orders them: skew can refuse a correct run")
     if manifest.log is None and not (run_dir / "run.json").is_file():
         verdict.notes.append("there is no run.json, so nothing shows that the records are whole, or how the run ended")
-    if not run.adequate:
+    if run.inadequate or not run.adequate:
         verdict.reasons.extend(f"the run is inadequate: {reason}" for reason in run.inadequate or ["it says no more"])
     verdict.problems.extend(run.problems)
     with stages.stage("load"):
@@ -194,13 +196,16 @@ def _judge_history(run_dir: Path, manifest: Manifest, traces: Traces, run: RunFi
         return
     if run.traces_only and not (run_dir / "history.ndjson").exists():
         verdict.notes.append("run.json says that the run has only traces, so no history of clients was checked")
+        verdict.problems.extend(unstopped(run, traces))
         return
     from checker.history.models import Recorded, judge
 
     judgement = judge(manifest.history, Recorded(run_dir, manifest, traces, run))
-    verdict.problems.extend(judgement.problems)
+    verdict.problems.extend(problem for problem in judgement.problems if problem not in run.problems)
     verdict.history.extend(judgement.faults)
     verdict.notes.extend((REAL_TIME, *judgement.notes))
+    if not run.operations and (run_dir / "run.json").is_file():
+        verdict.notes.append("run.json counts no operations, so nothing shows that the history is whole")
 
 
 def _take(verdict: Verdict, replay: Replay, replayed: Replayed) -> None:

@@ -21,15 +21,15 @@ from typing import Any, Final
 
 import msgspec
 
-from checker import history
 from checker.causes import CauseRules
 from checker.errors import CannotCheck
+from checker.history.models import Recorded, generations
 from checker.history.served import DECIDED
 from checker.load import load
-from checker.operations import HISTORY, read_operations
+from checker.operations import HISTORY
 from checker.order import linear_extension
 from checker.pack import Packer
-from checker.run_file import contradictions, read_run_file
+from checker.run_file import read_run_file
 from checker.split import by_key
 from checker.verify import Options, verify
 from integration.judging import MANIFEST, run_of_simulator
@@ -355,10 +355,10 @@ def objection(run: Path) -> str:
     """The checker's objection to a run before any replay; empty if only TLC can tell."""
     try:
         traces = load(run, MANIFEST)
-        operations = read_operations(run)
-        for problem in contradictions(read_run_file(run), traces, operations):
+        judgement = generations(Recorded(run, MANIFEST, traces, read_run_file(run)))
+        for problem in judgement.problems:
             return problem
-        for fault in history.check(run, MANIFEST.answers, operations):
+        for fault in judgement.faults:
             return f"{fault.rule}: {fault.text}"
         packer, rules = Packer(MANIFEST, traces), CauseRules(MANIFEST, traces)
         for behaviour in by_key(traces, linear_extension(traces)):

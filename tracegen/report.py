@@ -10,6 +10,7 @@ from typing import Final
 
 import msgspec
 
+from checker.run_file import ArchiveKeys
 from tracegen.nemesis.inject import Injection
 
 OPERATIONS_MIN: Final = 50
@@ -24,7 +25,7 @@ class RunReport(msgspec.Struct, frozen=True, kw_only=True):
     `load_from_us` is when the clients began, on the run's clock. `stages` are in seconds of real time. `stopped` has
     the nodes that were asked to stop at the end, and did so without a problem. `clients` has the number of each
     client's last operation. `unchecked` is what the final checks had to leave out. `manifest` is the one by which
-    the checker judges the run.
+    the checker judges the run; for `final_readers` and `archive`, see its `RunFile`.
     """
 
     schema: int = SCHEMA
@@ -51,6 +52,8 @@ class RunReport(msgspec.Struct, frozen=True, kw_only=True):
     load_from_us: int = 0
     stopped: tuple[str, ...] = ()
     clients: dict[str, int] = {}
+    final_readers: tuple[str, ...] = ()
+    archive: ArchiveKeys | None = None
 
 
 @dataclass(frozen=True)

@@ -16,7 +16,8 @@ from typing import Final, Protocol
 
 import msgspec
 
-from tracegen.archive.face import Change
+from checker.history import archive
+from checker.run_file import ArchiveKeys
 from tracegen.archive.shape import KEY_PREFIX
 from tracegen.backend.face import Cluster
 from tracegen.errors import HarnessError
@@ -29,8 +30,7 @@ from tracegen.scenario import Scenario
 from tracegen.schedule import PlannedFault, plan
 from tracegen.systems.amberio import MANIFEST_NAME, MEMBERSHIP_MANIFEST_NAME
 from tracegen.systems.amberio.archive.audit import audit
-from tracegen.systems.amberio.archive.judge import Keys
-from tracegen.systems.amberio.archive.witness import accusations, archive_events, settled_early
+from tracegen.systems.amberio.archive.judge import settled_early
 from tracegen.systems.amberio.convergence import Held, await_convergence
 from tracegen.systems.amberio.discarded import discarded
 from tracegen.systems.amberio.drills.drill import Drill
@@ -42,7 +42,7 @@ from tracegen.systems.amberio.workload.api import api_of
 from tracegen.systems.amberio.workload.client import Client, Shared
 from tracegen.systems.amberio.workload.conversation import talk
 from tracegen.systems.amberio.workload.existing import await_import, existing
-from tracegen.systems.amberio.workload.final import read_everything
+from tracegen.systems.amberio.workload.final import final_reader, read_everything
 from tracegen.systems.amberio.workload.first import write_first
 from tracegen.systems.amberio.workload.mix import Script
 from tracegen.systems.amberio.workload.pace import Appointments, Arrivals, Pace, think
@@ -155,6 +155,7 @@ class _Run:
         self._striking: dict[str, str] = {}
         self._load_from_us = 0
         self._stopped: tuple[str, ...] = ()
+        self._archive_keys: ArchiveKeys | None = None
         self.injections: list[Injection] = []
 
     async def start(self, operators: Operators) -> None:
@@ -254,11 +255,10 @@ class _Run:
 
     def check_archive_writes(self, places: RunPlaces) -> None:
         """Compare the writes that reached the archive with the nodes' traces, which must be complete."""
-        keys = Keys(KEY_PREFIX, self._scenario.key_prefix)
-        writes = msgspec.json.Decoder(Change).decode_lines(places.archive_changes.read_bytes())
-        events = archive_events(places.traces)
-        self._problems += accusations(writes, events, keys)[:ACCUSATIONS_MAX]
+        self._archive_keys = ArchiveKeys(KEY_PREFIX, self._scenario.key_prefix)
+        self._problems += archive.check(places.root, self._archive_keys)
         if self._clocks_are_right:
+            events = archive.archive_events(places.traces)
             self._problems += settled_early(events, self._scenario.archive.request_life_s)[:ACCUSATIONS_MAX]
 
     def report(self, places: RunPlaces, backend: str, mutants: Sequence[str]) -> RunReport:
@@ -305,6 +305,8 @@ class _Run:
             load_from_us=self._load_from_us,
             stopped=self._stopped,
             clients=recorder.last_op,
+            final_readers=tuple(map(final_reader, nodes)),
+            archive=self._archive_keys,
             versions=self._cluster.versions(),
         )
 

@@ -26,8 +26,9 @@ skipped then need no maker (forgetting.py).
 
 The modules: generations.py collects what is known, makers.py decides which write made what, order.py checks the
 inequality, and preconditions.py, versions.py and lists.py check what follows from it. clients.py checks each client by
-itself, rewrites.py finds what nodes wrote by themselves, served.py compares the answers with the nodes' traces, and
-scans.py what replicas answered to lists with what they had accepted.
+itself, rewrites.py finds what nodes wrote by themselves, served.py compares the answers with the nodes' traces,
+contents.py what reads returned with what was proposed, scans.py what replicas answered to lists with what they had
+accepted, and archive.py what arrived at the archive with what nodes sent.
 """
 
 from bisect import bisect_left, bisect_right
@@ -72,6 +73,8 @@ def check(
 
 def unjudged(operations: Sequence[Operation], answers: Answers | None) -> Iterator[str]:
     """What could not be checked, in words and numbers: an accepted run claims nothing of it."""
+    if not operations:
+        yield "the history is empty, so no answer was checked"
     unknown = sum(operation.outcome == "unknown" for operation in operations)
     if unknown:
         yield f"{unknown:,} operations had no answer, so their results could not be checked"
@@ -108,6 +111,7 @@ def check_operations(
         else:
             by_path[operation.path].append(operation)
     copies = [each for own in by_path.values() for each in own if each.kind == "copy" and each.outcome == "ok"]
+    copies = [each for each in copies if each.generation is not None]  # clients.py refuses the others
     for source in {copy.source for copy in copies if copy.source is not None}:
         by_path.setdefault(source, [])
     listed = _by_path(with_generations, by_path)

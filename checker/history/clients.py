@@ -16,6 +16,7 @@ READS: Final = frozenset(("get", "list", "list_versions"))
 """All other kinds are writes, and have a write id."""
 REDIRECTION: Final = 300
 """Statuses below this mean success."""
+RANGE_NOT_SATISFIABLE: Final = 416
 SERVER_ERROR: Final = 500
 
 
@@ -29,6 +30,8 @@ def check(operations: Iterable[Operation]) -> list[HistoryFault]:
             if operation.is_write != (operation.kind not in READS):
                 faults.append(_fault(operation, f"its write id is {operation.write_id or 'none'}"))
         faults += _check_status(operation) if operation.is_write else _check_outcome(operation)
+        if operation.outcome == "ok":
+            faults += _check_answer(operation)
         if operation.generation == 0 and operation.deleted:
             faults.append(_fault(operation, "its answer reports the deletion of a path that was never written"))
         if operation.kind == "get" and operation.condition != "none":
@@ -68,6 +71,18 @@ def _check_outcome(read: Operation) -> Iterator[HistoryFault]:
     found = read.generation, read.sha256, read.paths, read.listed, read.versions
     if read.outcome == "failed" and any(each is not None for each in found):
         yield _fault(read, "it failed, but has an answer")
+
+
+def _check_answer(operation: Operation) -> Iterator[HistoryFault]:
+    """The other rules go by generations and entries, so a success without them would escape them all."""
+    result = operation.generation, operation.paths, operation.listed, operation.versions
+    if all(each is None for each in result) and operation.status != RANGE_NOT_SATISFIABLE:
+        yield _fault(operation, "it succeeded, but has neither a generation nor entries")
+    if None not in (operation.of_version, operation.version) and operation.of_version != operation.version:
+        yield _fault(operation, f"it named version {operation.of_version}, and was answered with {operation.version}")
+    is_absent = operation.deleted or not operation.generation or (operation.status or 0) >= REDIRECTION
+    if operation.kind == "get" and operation.sha256 is not None and is_absent:
+        yield _fault(operation, "it was shown a body, though its answer says that there is none")
 
 
 def _check_condition(read: Operation) -> Iterator[HistoryFault]:

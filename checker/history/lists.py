@@ -80,7 +80,8 @@ def check_copies(judged: Judged, copies: Sequence[Operation]) -> None:
         def is_source(number: int, generation: Generation, made: Generation = made) -> bool:
             has_etag = made.etag is None or generation.etag in (None, made.etag) or "-" in (generation.etag or "")
             has_bytes = made.sha256 is None or generation.sha256 in (None, made.sha256)
-            return is_live(number, generation) is not False and has_etag and has_bytes
+            has_size = made.size_bytes is None or generation.size_bytes in (None, made.size_bytes)
+            return is_live(number, generation) is not False and has_etag and has_bytes and has_size
 
         if copy.source_version:
             source = judged[copy.source]
@@ -95,7 +96,7 @@ def check_copies(judged: Judged, copies: Sequence[Operation]) -> None:
         if not has_source:
             judged[copy.path].known.fault(
                 "copied-rightly",
-                f"{copy.id} (copy) made generation {copy.generation} with etag {made.etag}, "
-                f"which {copy.source} had not at any moment meanwhile",
+                f"{copy.id} (copy) made generation {copy.generation} with etag {made.etag}, {made.size_bytes} bytes "
+                f"and sha256 {made.sha256}, which {copy.source} had not at any moment meanwhile",
                 copy,
             )

@@ -13,6 +13,7 @@ from checker import consistency, history
 from checker.consistency import blocks
 from checker.consistency.catalog import model_names
 from checker.errors import CannotCheck
+from checker.history import archive
 from checker.load import Traces
 from checker.manifest import Manifest
 from checker.operations import HISTORY, read_history, read_operations
@@ -42,11 +43,13 @@ class Judgement:
 def generations(recorded: Recorded) -> Judgement:
     """A bucket of objects with conditions, versions, copies and lists, whose answers carry generations."""
     operations, answers = read_operations(recorded.directory), recorded.manifest.answers
-    return Judgement(
-        faults=history.check(recorded.directory, answers, operations),
-        problems=list(contradictions(recorded.run, recorded.traces, operations)),
-        notes=list(history.unjudged(operations, answers)),
-    )
+    problems = list(contradictions(recorded.run, recorded.traces, operations))
+    notes = list(history.unjudged(operations, answers))
+    if recorded.run.archive is not None:
+        problems += archive.check(recorded.directory, recorded.run.archive)
+    elif "Ship" in {recorded.traces.kinds[number] for number in set(recorded.traces.kind)}:
+        notes.append("run.json names no record of the archive, so what nodes say that they sent there was not checked")
+    return Judgement(history.check(recorded.directory, answers, operations), problems, notes)
 
 
 def black_box(name: str, recorded: Recorded) -> Judgement:

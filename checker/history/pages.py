@@ -12,6 +12,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import pairwise
 
+from checker.history.generations import NULL_VERSION
 from checker.history.traced import Item, Page, Served
 from checker.operations import Operation
 from checker.verdict import HistoryFault
@@ -40,6 +41,8 @@ def check(served: Served, lists: Sequence[Operation], spans: Spans) -> Iterator[
         elif operation.paths is not None:
             own = [(place, page) for place, page in pages.items() if page.prefix == operation.path]
             last_pages[operation.node].append((operation, _last_pages(operation.paths, own)))
+        else:
+            last_pages[operation.node].append((operation, list(pages)))
     for node, own_pages in last_pages.items():
         for operation in _without_a_last_page(own_pages):
             yield _fault(operation, f"there are no such pages in the trace of {node} at that time")
@@ -68,12 +71,16 @@ def _check_pages(served: Served) -> Iterator[HistoryFault]:
 
 
 def _out_of_order(operation: Operation) -> str:
-    """Keys must be in byte order, across pages too, and each occurs once, except for its versions."""
+    """Keys must be in byte order, across pages too, and each occurs once, except for its versions, newest first."""
     keys = [path.encode() for path, _ in operation.paths or operation.listed or ()]
     for earlier, later in pairwise(keys):
         if later <= earlier:
             return f"{later.decode()} is listed after {earlier.decode()}"
+    # a page that goes on after the null version may find it in another place
+    with_null = {each.path for each in operation.versions or () if each.version == NULL_VERSION}
     for one, other in pairwise(operation.versions or ()):
+        if one.path == other.path and one.path not in with_null and other.version >= one.version:
+            return f"version {other.version} of {one.path} is listed after version {one.version}"
         if other.path.encode() < one.path.encode():
             return f"{other.path} is listed after {one.path}"
     return ""
@@ -89,8 +96,6 @@ def _contents(served: Served) -> Contents:
 def _unexplained(operation: Operation, pages: Mapping[int, Page], contents: Contents) -> str:
     """The first thing in a list by S3 that is on none of the pages."""
     where = f"in the trace of {operation.node} at that time"
-    if not pages:
-        return f"there is no page {where}"
     if operation.paths is not None:
         return ""
     items = [item for page in pages.values() for item in page.items]

@@ -21,12 +21,12 @@ those of all that were invoked after it returned.
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from heapq import heappop, heappush
 from itertools import chain
 from typing import Final
 
-from checker.history import pages
+from checker.history import contents, pages
 from checker.history.generations import CONFLICT, GONE, NEVER_WRITTEN, NULL_VERSION, PRECONDITION_FAILED
 from checker.history.traced import Acknowledged, Served, TracedEvent
 from checker.manifest import Answers
@@ -58,9 +58,11 @@ def check(served: Served, operations: Sequence[Operation], answers: Answers) -> 
     faults: list[HistoryFault] = []
     pinned: defaultdict[str, list[tuple[Operation, Span]]] = defaultdict(list)
     writes = [operation for operation in judged if operation.is_write]
-    for write in writes:
-        if (span := _check_write(served, write, faults)) is not None:
-            pinned[write.node].append((write, span))
+    decided = [write for write in writes if write.outcome == "ok" or _is_decided(write)]
+    for write in decided:
+        if found := served.answered(write):
+            faults += _check_write(served, write, found)
+            pinned[write.node].append((write, (found[0].place, found[-1].place)))
     faults += _check_failed(served, writes)
     faults += _check_given_up(served, writes)
     all_writes = [operation for operation in operations if operation.is_write]
@@ -69,6 +71,9 @@ def check(served: Served, operations: Sequence[Operation], answers: Answers) -> 
     windows = {node: _Windows(pinned[node]) for node in sorted({operation.node for operation in judged})}
     for node, own_writes in pinned.items():
         faults += _check_times(windows[node], own_writes)
+    for write in decided:
+        faults += _check_acknowledged(served, write, windows[write.node])
+    faults += _check_failed_without_id(served, writes, windows)
     for write in filter(_is_refusal_without_id, writes):
         faults += _check_refusal(served, write, windows[write.node])
     reads: defaultdict[tuple[str, str], list[Operation]] = defaultdict(list)
@@ -77,7 +82,7 @@ def check(served: Served, operations: Sequence[Operation], answers: Answers) -> 
             reads[operation.node, operation.path].append(operation)
     for (node, path), own in reads.items():
         faults += _check_reads(served.reads.get((node, path), []), own, windows[node])
-        faults += _check_contents(served, own)
+    faults += (_fault(read, text) for read, text in contents.check(served, judged))
     if answers.list is not None:
         lists = [each for each in judged if each.kind in LISTS and each.outcome == "ok"]
         faults += pages.check(served, lists, lambda each: windows[each.node].of(each))
@@ -99,28 +104,24 @@ def _is_refusal_without_id(write: Operation) -> bool:
     return is_refused and not write.is_id_traced and not (write.parts and write.source)
 
 
-def _check_write(served: Served, write: Operation, faults: list[HistoryFault]) -> Span | None:
-    """Check a decided write against what its node acknowledged; return where that is in the node's trace."""
-    is_ok = write.outcome == "ok"
-    if not is_ok and not _is_decided(write):
-        return None
-    found = served.answered(write)
-    if not found and _was_complete(served, write):
-        return None
-    if not found:
-        what = "it succeeded" if is_ok else f"it failed with status {write.status}"
-        faults.append(_fault(write, f"{write.node} answered that {what}, but its trace acknowledges no such write"))
-        return None
+def _check_write(served: Served, write: Operation, found: Sequence[Acknowledged]) -> Iterator[HistoryFault]:
+    """A decided write must match one of the attempts that its node acknowledged."""
     differences = [_differences(served, write, each) for each in found]
     if all(differences):
-        faults += [_fault(write, text) for text in differences[-1]]
-    return found[0].place, found[-1].place
+        yield from (_fault(write, text) for text in differences[-1])
 
 
-def _was_complete(served: Served, write: Operation) -> bool:
+def _check_acknowledged(served: Served, write: Operation, windows: "_Windows") -> Iterator[HistoryFault]:
+    if not served.answered(write) and not _was_complete(served, write, windows):
+        what = "it succeeded" if write.outcome == "ok" else f"it failed with status {write.status}"
+        yield _fault(write, f"{write.node} answered that {what}, but its trace acknowledges no such write")
+
+
+def _was_complete(served: Served, write: Operation, windows: "_Windows") -> bool:
     """May it be an upload that was already complete? The node finds that out by a read, and writes nothing."""
-    generation = write.generation or 0
-    is_read = any(found >= generation for _, found in served.reads.get((write.node, write.path), ()))
+    generation, (after, before) = write.generation or 0, windows.of(write)
+    reads = served.reads.get((write.node, write.path), ())
+    is_read = any(found >= generation and after < place < before for place, found in reads)
     return write.parts > 0 and is_read and bool(_makers(served, write))
 
 
@@ -140,8 +141,10 @@ def _differences(served: Served, write: Operation, found: Acknowledged) -> list[
         return [f"{write.node} answered that it succeeded, but its trace says that it was refused"]
     if write.outcome == "failed" and found.outcome not in DECIDED[write.status]:
         return [f"{write.node} refused it with status {write.status}, but its trace says that it was {found.outcome}"]
-    if write.kind == "tag":
-        return []  # a tag reads the object, changes it, and writes it back
+    if write.kind == "tag":  # the node reads the object, and adds a condition of its own
+        if proposal.operation != OPERATIONS["tag"] or write.of_version not in (None, proposal.version):
+            return [f"the trace of {write.node} has the {proposal.operation} of version {proposal.version} instead"]
+        return []
     is_replay = write.outcome == "ok" and found.outcome == "replayed"
     if is_replay and not _was_applied(served, write, found):
         answer = f"generation {write.generation} and etag {write.etag}"
@@ -249,6 +252,35 @@ def _check_failed(served: Served, writes: Sequence[Operation]) -> Iterator[Histo
                     yield _fault(write, text)
 
 
+def _check_failed_without_id(
+    served: Served, writes: Sequence[Operation], windows: Mapping[str, "_Windows"]
+) -> Iterator[HistoryFault]:
+    """The same by elimination: while it waited, its node applied such a write, which can have been no other.
+
+    Not for deletes: one that found nothing leaves no record, so a late attempt of it may still be applied.
+    """
+    failed = [each for each in writes if each.outcome == "failed" and not each.is_id_traced and each.kind != "delete"]
+    if not failed:
+        return
+    answered = {each.write_id for write in writes if write.outcome == "ok" for each in _makers(served, write)}
+    unknown = [write for write in writes if write.outcome == "unknown"]
+    for (node, _, write_id), acknowledged in served.writes.items():
+        for place, outcome, generation, proposal in () if write_id in answered else acknowledged:
+            if outcome != "applied" or any(_may_have_asked(write, proposal) for write in unknown):
+                continue
+            for write in (each for each in failed if each.node == node and _may_have_asked(each, proposal)):
+                after, before = windows[node].of(write)
+                if after < place < before:
+                    yield _fault(write, f"it failed with status {write.status}, but {node} applied it as {generation}")
+
+
+def _may_have_asked(write: Operation, proposal: TracedEvent) -> bool:
+    if (write.path, OPERATIONS.get(write.kind, write.kind)) != (proposal.path, proposal.operation):
+        return False
+    is_alike = write.condition == proposal.condition and write.size_bytes in (None, proposal.size_bytes)
+    return write.kind == "tag" or is_alike
+
+
 def _check_given_up(served: Served, writes: Sequence[Operation]) -> Iterator[HistoryFault]:
     """A refusal is a decision, and supersedes earlier attempts. Other errors do not, so the outcome is unknown."""
     excused = {write.sent_id for write in writes if write.outcome != "failed" or write.status in DECIDED}
@@ -303,17 +335,6 @@ def _check_reads(
     if without and not left:
         for read in _unmatched(sorted(place for place, _ in events), reads, windows):
             yield _fault(read, f"{read.node} answered, but its trace has too few reads of the path at that time")
-
-
-def _check_contents(served: Served, reads: Sequence[Operation]) -> Iterator[HistoryFault]:
-    """The history alone cannot tell what a generation holds if the answer to its write was lost."""
-    for read in reads:
-        proposals = served.applied.get((read.path, read.generation or 0))
-        if read.of_version is not None or not proposals:
-            continue
-        if not any(read.etag in (None, each.etag) and read.deleted in (None, each.deleted) for each in proposals):
-            found = "a deletion" if read.deleted else f"the etag {read.etag}"
-            yield _fault(read, f"it found {found} at generation {read.generation}, which nobody proposed")
 
 
 def _unmatched(places: Sequence[int], reads: Sequence[Operation], windows: _Windows) -> list[Operation]:

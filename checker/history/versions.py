@@ -1,7 +1,7 @@
 """Versions: each exists, with its content, from the generation that made it until a delete of it takes effect.
 
 A version is named by its generation, so an answer about it at a generation is a fact about an interval. The null
-version has no such name: writes replace it, and it may come back, so it is not judged here.
+version has no such name: writes replace it, and it may come back, so only the traces can judge it (contents.py).
 """
 
 from bisect import bisect_right

@@ -64,6 +64,14 @@ def test_garbage_in_the_run_file_is_no_refusal(
     assert "could not check" in "".join(capsys.readouterr())
 
 
+def test_an_error_of_the_checker_replaces_an_earlier_verdict(run: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (run / "verdict.json").write_text('{"status": "accepted"}')
+    monkeypatch.setattr("checker.verify.read_traces", lambda *_: 1 / 0)
+    assert checker(f"{VERIFY} --junit junit.xml").exit_code == 2
+    assert json.loads((run / "verdict.json").read_text())["status"] == "unchecked"
+    assert "ZeroDivisionError" in Path("junit.xml").read_text()
+
+
 def test_a_log_in_which_the_spec_takes_no_step_is_not_accepted(run: Path) -> None:
     write_manifest(Path(), UNSPLIT | {'event = "Raise"': 'event = "Look"'})
     write_log(run, [line("a", "Boot"), line("a", "Look", 0, source=None, peers=[])])

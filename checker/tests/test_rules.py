@@ -8,8 +8,8 @@ from checker.tests.rules.trial import ARGUED, CORRUPTIONS, let_through
 from checker.tests.rules.weakening import weakenings
 
 
-def test_every_kept_history_is_refused(tmp_path: Path) -> None:
-    assert [name for name, each in histories.RECORDS.items() if not each.judge_in(tmp_path / name)()] == []
+def test_every_kept_corruption_is_refused(tmp_path: Path) -> None:
+    assert [name for name, each in CORRUPTIONS.items() if not each.judge_in(tmp_path / name)()] == []
 
 
 def test_a_rule_is_found_in_the_source_and_is_weak_only_while_it_is_tried() -> None:

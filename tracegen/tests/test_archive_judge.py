@@ -2,12 +2,13 @@
 
 import pytest
 
+from checker.run_file import ArchiveKeys
 from tracegen.archive.face import Change, Held
 from tracegen.archive.shape import ArchiveShape, ModeRule
 from tracegen.history import Kind, Operation, Outcome
-from tracegen.systems.amberio.archive.judge import Current, Keys, Past, acknowledged_too_early, compare
+from tracegen.systems.amberio.archive.judge import Current, Past, acknowledged_too_early, compare
 
-KEYS = Keys("cluster/", "run/")
+KEYS = ArchiveKeys("cluster/", "run/")
 SHAPE = ArchiveShape("s3", "write_through", (ModeRule("run/none/", "none"), ModeRule("run/back/", "write_back")))
 LIVE = {"run/k": Current(3, "abc", 10)}
 

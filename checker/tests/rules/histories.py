@@ -27,7 +27,12 @@ WRONG: dict[str, list[Operation]] = {
     "a client that does two things at once": [W1, replace(READ, after=0), replace(READ, op=2, after=1)],
     "a success with the status of an error": [replace(W1, status=503)],
     "a failed read that found something": [W1, replace(READ, outcome="failed")],
-    "a read that succeeded with the status of a server's error": [W1, replace(READ, status=503)],
+    "a read that succeeded with the status of a server's error": [W1, replace(UNSHOWN, status=503)],
+    "a read that succeeded without a generation": [W1, replace(UNSHOWN, generation=None)],
+    "a body with the status of a missing object": [W1, replace(READ, status=404)],
+    "a body where nothing was ever written": [get("r", 0, 5, 0, "x")],
+    "a body of a tombstone": [W1, DELETED, get("r", 40, 50, 2, sha256=sha256_of("x"))],
+    "a version that is read under another id": [V1, replace(get_version("v", 20, 1, 1, "w1"), version=7)],
     "an object withheld from a read that asked for presence": [W1, replace(UNSHOWN, condition="exists")],
     "an object shown to a read that asked for absence": [W1, replace(READ, condition="absent")],
     "an object shown to a read that asked for another": [W1, replace(READ, condition="etag_is", condition_etag="0")],
@@ -64,7 +69,12 @@ WRONG: dict[str, list[Operation]] = {
         W1,
         refused(put("f", 20, 30, condition="etag_is_not", condition_etag="0")),
     ],
+    "a put without a condition that was refused": [W1, refused(put("f", 20, 30))],
     # versions, lists and copies
+    "a copy of another size than its source": [
+        replace(V1, size_bytes=9),
+        copy("c", 40, 1, V1.path, "w1", path="b/c", size_bytes=7),
+    ],
     "a version that is current again, with other bytes": [
         V1,
         V2,

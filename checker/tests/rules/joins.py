@@ -54,8 +54,16 @@ REPLAY = write(3, "w1", 1, "replayed")
 GIVEN_UP = put("w1", 0, 10, node="n1", outcome="failed", status=503)
 STORED = accept(1, PATH) | {"write_id": "w1"}
 SCANNED = [accept(1, PATH), answer(1, [(PATH, 1)])]
+NULL_READ = get("r", 40, 50, 2, "w1", node="n1", of_version=0, version=0)
+TAG = operation("t", 20, 30, kind="tag", write_id="t", generation=2, node="n1")
+FAILED_BY_S3 = replace(GIVEN_UP, is_id_traced=False, size_bytes=9)
+FAILED_READ = operation("r", 20, 30, kind="get", outcome="failed", status=500, node="n1")
+FINAL = RunFile(final_readers=["r"])
 
 RIGHT = {
+    "a read of the null version beneath a newer one": Records([W1, V2, NULL_READ], [*T1, *TV2, read(2)]),
+    "a failed write by S3 beside an unknown one that was applied": Records([FAILED_BY_S3, LOST], T1),
+    "a final read that succeeds at last": Records([W1, FAILED_READ, replace(READ, op=2)], [*T1, read(1)], run=FINAL),
     "writes and a read": Records([W1, REFUSED, READ], [*T1, *REFUSAL, read(1)]),
     "a replay of what another node proposed": Records([W1], REPLAY, {"n2": T1[:1]}),
     "a failed write that no replica has stored": Records([GIVEN_UP], T1[:1]),
@@ -126,7 +134,20 @@ WRONG = {
     "an upload that nobody completed": Records([UPLOAD], [read(1)]),
     "an upload that was not complete when it was read": Records([UPLOAD], [read(0)], {"n2": T1}),
     "an upload of another size, and a read": Records([replace(UPLOAD, size_bytes=8)], [*T1, read(1)]),
+    "an upload that its node read only before it was sent": Records(
+        [W1, replace(W2, parts=2, is_id_traced=False)], [read(2), *T1], {"n2": T2}
+    ),
+    "a tag that was a put": Records([W1, TAG], T1 + write(2, "t", 2)),
+    "a tag of another version": Records([W1, replace(TAG, of_version=7)], T1 + write(2, "t", 2, operation="amend")),
+    "a failed write by S3 that took effect, beside unknown ones that are not like it": Records(
+        [FAILED_BY_S3, replace(LOST, size_bytes=8), replace(LOST, condition="exists"), replace(LOST, path=LAST)], T1
+    ),
     # reads
+    "a null version that is not found": Records(
+        [W1, V2, get("r", 40, 50, 2, node="n1", of_version=0)], [*T1, *TV2, read(2)]
+    ),
+    "a null version that has been replaced": Records([W1, W2, NULL_READ], [*T1, *T2, read(2)]),
+    "a null version with other bytes": Records([W1, V2, replace(NULL_READ, sha256="0")], [*T1, *TV2, read(2)]),
     "a read that is in no trace": Records([W1, READ], T1),
     "a read from before it was sent": Records([W1, READ], [read(1), *T1]),
     "a read of a version at another generation": Records(
@@ -161,6 +182,11 @@ WRONG = {
     ),
     "a list without the null version": Records([W1, V2, listed(versions=[LATEST])], [*T1, *TV2, page(ITEM_V2)]),
     "a list without an object of its page": Records([W1, LOST_DELETE, listed(listed=[])], [*T1, page(ITEM)]),
+    "two lists by S3 of one page": Records([listed(listed=[]), replace(listed(listed=[]), client="m")], [page()]),
+    "a version that is listed twice": Records(
+        [replace(W1, versioned=True, version=1), listed(versions=[ListedVersion(PATH, 1, True, False, E1)] * 2)],
+        [*write(1, "w1", 1, versioned=True, versions=[1]), page((PATH, 1, E1, False, [1]))],
+    ),
     # scans
     "a scan without what was accepted": Records([], [accept(1, PATH), answer(1, [])]),
     "a scan with another head": Records([], [accept(1, PATH), answer(1, [(PATH, 2)])]),
@@ -168,6 +194,8 @@ WRONG = {
     "a scan before the node had caught up": Records([], [answer(0, []), {"event": "Back", "commit": 1}]),
     "a page without what its scans had": Records([], [*SCANNED, page(cause=["n1.1.2"])]),
     # run.json
+    "a final read that never succeeds": Records([W1, FAILED_READ], T1, run=FINAL),
+    "final reads that are missing": Records([W1], T1, run=FINAL),
     "fewer operations than were counted": Records([W1], T1, run=RunFile(operations={"total": 2})),
     "a client's last line missing": Records([W1], T1, run=RunFile(clients={"w1": 2})),
     "a stopped node without a trace": Records([W1], T1, run=RunFile(stopped=["n2"])),

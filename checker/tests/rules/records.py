@@ -2,16 +2,18 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import msgspec
 
-from checker import consistency, history
+from checker import consistency
 from checker.history import models
+from checker.history.archive import RECORD, Arrival
 from checker.load import TraceFile, Traces
 from checker.operations import HISTORY, Operation
-from checker.run_file import RunFile, contradictions
+from checker.run_file import RunFile
 from checker.tests.test_history import REGISTER
 
 Line = dict[str, Any]
@@ -21,15 +23,16 @@ Judge = Callable[[], list[str]]
 
 @dataclass(frozen=True)
 class Records:
-    """A history, the trace of n1, the traces of other nodes, and run.json."""
+    """A history, the trace of n1, the traces of other nodes, run.json, and what arrived at the archive."""
 
     operations: Sequence[Operation]
     trace: Sequence[Line] = ()
     others: Mapping[str, Sequence[Line]] = field(default_factory=dict)
     run: RunFile = field(default_factory=RunFile)
+    arrivals: Sequence[Arrival] = ()
 
     def judge_in(self, folder: Path) -> Judge:
-        """Write the traces to this folder."""
+        """Write the records to this folder."""
         (folder / "traces").mkdir(parents=True)
         traces = Traces(REGISTER, ())
         for node, lines in {"n1": self.trace, **self.others}.items():
@@ -38,10 +41,9 @@ class Records:
                 numbered = [{"seq": seq} | line for seq, line in enumerate(lines, start=1)]
                 file.write_bytes(msgspec.json.Encoder().encode_lines(numbered))
                 traces.files.append(TraceFile(file, node, 1, 0, has_stop=lines[-1]["event"] == REGISTER.stop))
-        return lambda: [
-            *contradictions(self.run, traces, self.operations),
-            *(fault.text for fault in history.check(folder, REGISTER.answers, self.operations)),
-        ]
+        (folder / HISTORY).write_bytes(msgspec.json.Encoder().encode_lines(self.operations))
+        (folder / RECORD).write_bytes(msgspec.json.Encoder().encode_lines(self.arrivals))
+        return partial(_objections, "generations", models.Recorded(folder, REGISTER, traces, self.run))
 
 
 @dataclass(frozen=True)
@@ -55,4 +57,9 @@ class RegisterRecords:
         folder.mkdir()
         (folder / HISTORY).write_bytes(msgspec.json.Encoder().encode_lines(self.operations))
         recorded = models.Recorded(folder, REGISTER, Traces(REGISTER, ()), RunFile())
-        return lambda: [fault.text for fault in models.judge("register", recorded).faults]
+        return partial(_objections, "register", recorded)
+
+
+def _objections(model: str, recorded: models.Recorded) -> list[str]:
+    judgement = models.judge(model, recorded)
+    return [*judgement.problems, *(fault.text for fault in judgement.faults)]

@@ -11,11 +11,11 @@ from pathlib import Path
 from typing import Final
 
 from checker import history, run_file
-from checker.tests.rules import histories, joins
+from checker.tests.rules import arrivals, histories, joins
 from checker.tests.rules.records import Judge, Records, RegisterRecords
 from checker.tests.rules.weakening import weakenings
 
-CORRUPTIONS: Final = histories.RECORDS | joins.WRONG
+CORRUPTIONS: Final = histories.RECORDS | joins.WRONG | arrivals.WRONG
 ARGUED: Final[dict[str, str]] = tomllib.loads(Path(__file__).with_name("argued.toml").read_text())
 NOTES: Final = (history.unjudged,)
 """The sentences of these functions refuse nothing."""

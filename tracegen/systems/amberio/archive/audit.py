@@ -12,13 +12,14 @@ from urllib.parse import quote
 
 import msgspec
 
+from checker.run_file import ArchiveKeys
 from tracegen.archive.face import ArchiveBehind
 from tracegen.archive.shape import KEY_PREFIX
 from tracegen.backend.face import Answer, Connection
 from tracegen.errors import Lost, NotSent
 from tracegen.history import Operation
 from tracegen.scenario import Scenario
-from tracegen.systems.amberio.archive.judge import Current, Keys, Past, acknowledged_too_early, compare
+from tracegen.systems.amberio.archive.judge import Current, Past, acknowledged_too_early, compare
 from tracegen.systems.amberio.workload.client import Shared
 
 SETTLED_S: Final = 60.0
@@ -78,7 +79,7 @@ async def _settle(shared: Shared, archive: ArchiveBehind, scenario: Scenario, ta
     """
     clock = asyncio.get_running_loop().time
     end_s = clock() + SETTLED_S
-    keys = Keys(KEY_PREFIX, scenario.key_prefix)
+    keys = ArchiveKeys(KEY_PREFIX, scenario.key_prefix)
     while True:
         wrong = await _unshipped(shared, archive)
         if not wrong:

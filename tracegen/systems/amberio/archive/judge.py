@@ -10,6 +10,8 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Final
 
+from checker.history.archive import ArchiveEvent
+from checker.run_file import ArchiveKeys
 from tracegen.archive.face import Change, Held
 from tracegen.archive.shape import ArchiveShape
 from tracegen.history import Operation
@@ -29,19 +31,11 @@ class Current:
     size_bytes: int = 0
 
 
-@dataclass(frozen=True)
-class Keys:
-    """A key in the archive is `prefix` followed by a path. Only paths that begin with `paths` are checked."""
-
-    prefix: str
-    paths: str
-
-
 def compare(
     current: Mapping[str, Current],
     held: Mapping[str, Held],
     shape: ArchiveShape,
-    keys: Keys,
+    keys: ArchiveKeys,
     tagged: Collection[str] = (),
 ) -> list[str]:
     """One line per difference between what clients can read and what the archive holds, once all is shipped.
@@ -141,6 +135,25 @@ def _steps_back(changes: Sequence[Change]) -> Iterator[str]:
         is_older = before.is_there and after.is_there and now < was
         if is_older and not any(earlier < now and etag == before.etag for earlier, etag in seen):
             yield f"was at generation {was}, and then at {now}"
+
+
+def settled_early(events: Sequence[ArchiveEvent], request_life_s: float) -> list[str]:
+    """One line for each `Settle` that cannot have waited as long as it claims. The nodes' clocks must be right.
+
+    Older requests may be sent until a generation is first looked at, and stay alive for `request_life_s`.
+    """
+    first_ms: dict[tuple[str, int], int] = {}
+    lines = []
+    for each in sorted(events, key=lambda each: each.time_ms):
+        waited_ms = each.time_ms - first_ms.setdefault((each.path, each.generation), each.time_ms)
+        if each.event == "Settle" and waited_ms + 1 < 1000 * request_life_s:  # times are rounded down
+            lines.append(
+                f"{each.id} settles generation {each.generation} of {each.path} after {waited_ms} ms, "
+                f"and an older request may arrive for {request_life_s:g} s"
+            )
+        elif each.event == "Settle" and waited_ms + 1 < each.waited_ms:
+            lines.append(f"{each.id} claims to have waited {each.waited_ms} ms, and at most {waited_ms} have passed")
+    return lines
 
 
 def acknowledged_too_early(operations: Sequence[Operation], past: Past, shape: ArchiveShape) -> list[str]:

@@ -24,6 +24,11 @@ PAUSE_S: Final = 0.1
 LIST_TRIES: Final = 3
 
 
+def final_reader(node: str) -> str:
+    """The client that reads from this node, as the history names it."""
+    return f"final-{node}"
+
+
 async def read_everything(shared: Shared) -> list[str]:
     """Read all keys from all nodes concurrently. Returns one line for each node that does not answer."""
     problems = await asyncio.gather(*(_read_from(node, shared) for node in shared.cluster.nodes))
@@ -42,7 +47,7 @@ async def _read_from(node: str, shared: Shared) -> str | None:
     async def answer(kind: Kind, path: str, version: Version | None = None) -> Result:
         end_s = clock() + PATIENCE_S
         while True:
-            client, deadline_s = f"final-{node}", shared.workload.deadline_s
+            client, deadline_s = final_reader(node), shared.workload.deadline_s
             read = Read(client, next(numbers), kind, path, node, deadline_s, version=version)
             result = await carry_out(read, shared.api, connection, shared.recorder)
             if result is not None and result.outcome == "ok":

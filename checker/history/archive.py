@@ -6,18 +6,34 @@ lost what was on record, must be explained by a late write; otherwise the record
 An object that the archive took must name its `Ship`, and one that a trace calls `Shipped` must have been taken.
 """
 
-import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import islice
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
-from tracegen.archive.face import Change
-from tracegen.systems.amberio.archive.judge import Keys
+from checker.history.traced import lines_of
+from checker.operations import read_lines
+from checker.run_file import ArchiveKeys
 
-_SENT: Final = re.compile(rb'^.*"event": ?"(?:Ship|Shipped|Look|Doubt|Settle)".*$', re.MULTILINE)
+RECORD: Final = "archive.ndjson"
+LINES_MAX: Final = 20
+_KINDS: Final = ("Ship", "Shipped", "Look", "Doubt", "Settle")
+
+
+class Arrival(msgspec.Struct, frozen=True):
+    """A line of the archive's record, with the fields that are needed here. `etag` is None if the object is gone."""
+
+    key: str
+    generation: int | None
+    etag: str | None
+    condition: str = "none"
+    condition_etag: str | None = None
+    ship: str = ""
+    is_delete: bool = False
+    is_refused: bool = False
 
 
 class ArchiveEvent(msgspec.Struct, frozen=True, kw_only=True):
@@ -42,13 +58,20 @@ class ArchiveEvent(msgspec.Struct, frozen=True, kw_only=True):
         return f"{self.node}.{self.incarnation}.{self.seq}"
 
 
+def check(run: Path, keys: ArchiveKeys) -> list[str]:
+    """The first contradictions between a run's traces and its archive's record. Raises CannotCheck."""
+    writes = read_lines(run / RECORD, Arrival, "run.json says that the run has this record")
+    return list(islice(accusations(writes, archive_events(run / "traces"), keys), LINES_MAX))
+
+
 def archive_events(traces: Path) -> list[ArchiveEvent]:
     """All archive events in the traces of a run."""
     decode = msgspec.json.Decoder(ArchiveEvent).decode
-    return [decode(line[0]) for file in sorted(traces.glob("*.ndjson")) for line in _SENT.finditer(file.read_bytes())]
+    files = sorted(traces.glob("*.ndjson"))
+    return [decode(line) for file in files for _, line in lines_of(file.read_bytes(), _KINDS)]
 
 
-def accusations(writes: Sequence[Change], events: Sequence[ArchiveEvent], keys: Keys) -> list[str]:
+def accusations(writes: Sequence[Arrival], events: Sequence[ArchiveEvent], keys: ArchiveKeys) -> Iterator[str]:
     """One line for each contradiction. `writes` are in order of arrival; keys outside `keys` are ignored."""
     ships: defaultdict[str, list[ArchiveEvent]] = defaultdict(list)
     deletions: defaultdict[str, set[int]] = defaultdict(set)
@@ -60,46 +83,26 @@ def accusations(writes: Sequence[Change], events: Sequence[ArchiveEvent], keys: 
             doubts[each.path].append(each)
         elif each.deleted:
             deletions[each.path].add(each.generation)
-    arrived: defaultdict[str, list[Change]] = defaultdict(list)
+    arrived: defaultdict[str, list[Arrival]] = defaultdict(list)
     for write in writes:
         if write.key.startswith(keys.prefix + keys.paths):
             arrived[write.key.removeprefix(keys.prefix)].append(write)
-    lines = list(_never_taken(writes, [each for each in events if each.path.startswith(keys.paths)]))
+    yield from _never_taken(writes, [each for each in events if each.path.startswith(keys.paths)])
     for path, own in sorted(arrived.items()):
         sent = {ship.id: ship for ship in ships[path]}
-        lines += filter(None, (_is_as_sent(path, write, sent) for write in own))
+        yield from filter(None, (_is_as_sent(path, write, sent) for write in own))
     for path in sorted(arrived.keys() | doubts.keys()):
         done = list(_done(arrived[path], ships[path]))
-        lines += (f"the archive went back: {path} {step}" for step in _removed_newer(done))
+        yield from (f"the archive went back: {path} {step}" for step in _removed_newer(done))
         for doubt in doubts[path]:
             if not _is_explained(doubt.was_archived, done, doubt.was_archived in deletions[path]):
-                lines.append(
+                yield (
                     f"{doubt.id} doubts that the archive has generation {doubt.was_archived} of {path}, and no older "
                     "write came late there: what was on record never was true"
                 )
-    return lines
 
 
-def settled_early(events: Sequence[ArchiveEvent], request_life_s: float) -> list[str]:
-    """One line for each `Settle` that cannot have waited as long as it claims. The nodes' clocks must be right.
-
-    Older requests may be sent until a generation is first looked at, and stay alive for `request_life_s`.
-    """
-    first_ms: dict[tuple[str, int], int] = {}
-    lines = []
-    for each in sorted(events, key=lambda each: each.time_ms):
-        waited_ms = each.time_ms - first_ms.setdefault((each.path, each.generation), each.time_ms)
-        if each.event == "Settle" and waited_ms + 1 < 1000 * request_life_s:  # times are rounded down
-            lines.append(
-                f"{each.id} settles generation {each.generation} of {each.path} after {waited_ms} ms, "
-                f"and an older request may arrive for {request_life_s:g} s"
-            )
-        elif each.event == "Settle" and waited_ms + 1 < each.waited_ms:
-            lines.append(f"{each.id} claims to have waited {each.waited_ms} ms, and at most {waited_ms} have passed")
-    return lines
-
-
-def _is_as_sent(path: str, write: Change, sent: Mapping[str, ArchiveEvent]) -> str:
+def _is_as_sent(path: str, write: Arrival, sent: Mapping[str, ArchiveEvent]) -> str:
     """What is wrong with a write; "" if a node's trace has sent exactly this."""
     if write.ship and write.ship not in sent:
         return f"{path}: the archive was sent {write.ship}, which no trace has as a Ship of it"
@@ -119,7 +122,7 @@ def _is_as_sent(path: str, write: Change, sent: Mapping[str, ArchiveEvent]) -> s
     return f"{path}: {what} arrived with the condition {_condition_text(*asked)}; {claims or 'no trace has sent one'}"
 
 
-def _never_taken(writes: Sequence[Change], events: Sequence[ArchiveEvent]) -> Iterator[str]:
+def _never_taken(writes: Sequence[Arrival], events: Sequence[ArchiveEvent]) -> Iterator[str]:
     """Without this, a record that lacks writes would contradict nothing. Deletions do not name their `Ship`."""
     untaken = {each.id for each in events if each.event == "Ship" and not each.deleted}
     untaken -= {write.ship for write in writes if not write.is_refused}
@@ -136,7 +139,7 @@ Done = tuple[int, str | None]
 """The generation of a write, and the object's etag after it; None if there is no object."""
 
 
-def _done(writes: Sequence[Change], ships: Sequence[ArchiveEvent]) -> Iterator[Done]:
+def _done(writes: Sequence[Arrival], ships: Sequence[ArchiveEvent]) -> Iterator[Done]:
     """The writes that changed the object. A deletion has no event id: it is taken for the newest with its condition."""
     for write in writes:
         if write.is_refused:
@@ -167,5 +170,5 @@ def _is_explained(archived: int, done: Sequence[Done], is_deletion: bool) -> boo
             return True
         if etag is None and generation > archived:
             return True  # a node that has not learned of the deletion yet finds nothing
-        held = generation >= archived or (is_deletion and etag is None)
+        held = generation >= archived
     return False

@@ -2,11 +2,15 @@
 
 import pytest
 
-from tracegen.archive.face import Change
-from tracegen.systems.amberio.archive.judge import Keys
-from tracegen.systems.amberio.archive.witness import ArchiveEvent, accusations
+from checker.history import archive
+from checker.history.archive import ArchiveEvent, Arrival
+from checker.run_file import ArchiveKeys
 
-KEYS = Keys("cluster/", "run/")
+KEYS = ArchiveKeys("cluster/", "run/")
+
+
+def accusations(writes: list[Arrival], events: list[ArchiveEvent]) -> list[str]:
+    return list(archive.accusations(writes, events, keys=KEYS))
 
 
 def ship(seq: int, generation: int, over: str | None = None, *, deleted: bool = False) -> ArchiveEvent:
@@ -25,10 +29,9 @@ def ship(seq: int, generation: int, over: str | None = None, *, deleted: bool = 
     )
 
 
-def put(sent: ArchiveEvent, etag: str | None, **changed: object) -> Change:
+def put(sent: ArchiveEvent, etag: str | None, **changed: object) -> Arrival:
     """The write that arrives for a Ship event, with these fields changed."""
     fields: dict[str, object] = {
-        "at_s": 1.0,
         "key": "cluster/run/k",
         "generation": sent.generation,
         "etag": etag,
@@ -36,11 +39,11 @@ def put(sent: ArchiveEvent, etag: str | None, **changed: object) -> Change:
         "condition_etag": sent.condition_etag,
         "ship": sent.id,
     }
-    return Change(**{**fields, **changed})  # type: ignore[arg-type]
+    return Arrival(**{**fields, **changed})  # type: ignore[arg-type]
 
 
-def delete(etag: str) -> Change:
-    return Change(1.0, "cluster/run/k", None, None, condition="etag_is", condition_etag=etag, is_delete=True)
+def delete(etag: str) -> Arrival:
+    return Arrival("cluster/run/k", None, None, condition="etag_is", condition_etag=etag, is_delete=True)
 
 
 def doubt(archived: int) -> ArchiveEvent:
@@ -54,8 +57,8 @@ ALL = [FIRST, SECOND, GONE, THIRD]
 def test_writes_that_arrive_as_the_traces_say_are_nothing_to_accuse() -> None:
     refused = put(SECOND, None, is_refused=True)
     writes = [put(FIRST, "e1"), put(SECOND, "e2"), refused, delete("e2"), put(THIRD, "e4")]
-    assert accusations(writes, ALL, KEYS) == []
-    assert accusations([Change(1.0, "cluster/probe", None, None)], [], KEYS) == []
+    assert accusations(writes, ALL) == []
+    assert accusations([Arrival("cluster/probe", None, None)], []) == []
 
 
 @pytest.mark.parametrize(
@@ -75,33 +78,33 @@ def test_writes_that_arrive_as_the_traces_say_are_nothing_to_accuse() -> None:
         (delete("e1"), "a deletion arrived with the condition etag_is e1; n1.1.3 says etag_is e2"),
     ],
 )
-def test_a_write_that_asks_for_something_else_than_its_ship_claims_is_accused(write: Change, expected: str) -> None:
-    (line,) = accusations([write], [SECOND, GONE], KEYS)
+def test_a_write_that_asks_for_something_else_than_its_ship_claims_is_accused(write: Arrival, expected: str) -> None:
+    (line,) = accusations([write], [SECOND, GONE])
     assert line.startswith(f"run/k: {expected}")
 
 
 def test_a_shipment_that_a_trace_calls_done_was_taken_by_the_archive() -> None:
     done = ArchiveEvent(node="n1", incarnation=1, seq=9, event="Shipped", path="run/k", cause=(FIRST.id,))
-    assert accusations([put(FIRST, "e1")], [FIRST, done], KEYS) == []
+    assert accusations([put(FIRST, "e1")], [FIRST, done]) == []
     expected = ["run/k: n1.1.9 says that the archive took n1.1.1, but it has no record of that"]
-    assert accusations([], [FIRST, done], KEYS) == expected
-    assert accusations([put(FIRST, None, is_refused=True)], [FIRST, done], KEYS) == expected
+    assert accusations([], [FIRST, done]) == expected
+    assert accusations([put(FIRST, None, is_refused=True)], [FIRST, done]) == expected
 
 
 def test_a_late_deletion_may_remove_only_what_has_the_bytes_that_it_saw() -> None:
     late = [put(FIRST, "e1"), put(SECOND, "e2"), put(THIRD, "e4")]
-    (line,) = accusations([*late, delete("e2")], ALL, KEYS)
+    (line,) = accusations([*late, delete("e2")], ALL)
     assert line == "the archive went back: run/k was at generation 4, and then the deletion of generation 3 removed it"
-    assert accusations([*late[:2], put(THIRD, "e2"), delete("e2")], ALL, KEYS) == []
+    assert accusations([*late[:2], put(THIRD, "e2"), delete("e2")], ALL) == []
 
 
 def test_a_doubt_is_explained_by_a_late_older_write_or_a_newer_deletion_and_by_nothing_else() -> None:
     held = [put(FIRST, "e1"), put(SECOND, "e2")]
-    assert accusations([*held, put(FIRST, "e1")], [*ALL, doubt(2)], KEYS) == []
-    assert accusations([*held, delete("e2")], [*ALL, doubt(2)], KEYS) == []
-    (line,) = accusations(held, [*ALL, doubt(2)], KEYS)
+    assert accusations([*held, put(FIRST, "e1")], [*ALL, doubt(2)]) == []
+    assert accusations([*held, delete("e2")], [*ALL, doubt(2)]) == []
+    (line,) = accusations(held, [*ALL, doubt(2)])
     assert line.startswith("n1.1.99 doubts that the archive has generation 2 of run/k")
     # where there is no object, a deletion counts as held until a late write arrives
     looked = ArchiveEvent(node="n1", incarnation=1, seq=5, event="Look", path="run/k", generation=3, deleted=True)
-    assert accusations([put(FIRST, "e1")], [FIRST, looked, doubt(3)], KEYS) == []
-    assert accusations([], [looked, doubt(3)], KEYS) != []
+    assert accusations([put(FIRST, "e1")], [FIRST, looked, doubt(3)]) == []
+    assert accusations([], [looked, doubt(3)]) != []

@@ -1,0 +1,27 @@
+"""Runs whose archive got something other than their traces say."""
+
+import msgspec
+
+from checker.history.archive import ArchiveEvent, Arrival
+from checker.run_file import RunFile
+from checker.tests.rules.records import Records
+from checker.tests.test_history_archive import ALL, FIRST, KEYS, SECOND, THIRD, delete, doubt, put
+
+
+def arrived(arrivals: list[Arrival], *events: ArchiveEvent) -> Records:
+    return Records([], msgspec.to_builtins([*ALL, *events]), run=RunFile(archive=KEYS), arrivals=arrivals)
+
+
+ONE, TWO, FOUR = put(FIRST, "e1"), put(SECOND, "e2"), put(THIRD, "e4")
+SHIPPED = ArchiveEvent(node="n1", incarnation=1, seq=9, event="Shipped", path="run/k", cause=(FIRST.id,))
+
+WRONG = {
+    "a write that arrived without its condition": arrived([put(FIRST, "e1", condition="none")]),
+    "a write that no node shipped": arrived([put(FIRST, "e1", ship="n2.1.7")]),
+    "a write that names no Ship": arrived([put(FIRST, "e1", ship="")]),
+    "a write that arrived with another generation": arrived([put(FIRST, "e1", generation=5)]),
+    "a shipment that never arrived": arrived([], SHIPPED),
+    "a late deletion that removed a newer object": arrived([ONE, TWO, FOUR, delete("e2")]),
+    "a doubt without a late write": arrived([ONE, TWO, FOUR], doubt(2)),
+    "a doubt of what never arrived": arrived([ONE, TWO, delete("e2"), ONE], doubt(4)),
+}
