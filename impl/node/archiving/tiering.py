@@ -20,6 +20,7 @@ from impl.errors import (
     AmberioError,
     ArchiveChanged,
     ArchiveRefused,
+    BadBytes,
     KeyTooLong,
     NotArchived,
     NotInArchive,
@@ -171,15 +172,18 @@ class Tiering(Collector):
     async def imported(self, path: str, slot: int, head: Head, start: int, end: int) -> AsyncIterator[memoryview]:
         """The bytes [start, end) of an imported body.
 
-        Raises ReplacedMeanwhile if the archive no longer has it because of a newer write of this cluster.
+        Raises ReplacedMeanwhile if the archive no longer has it because of a newer write of this cluster, and
+        BadBytes if for any other reason.
         """
         try:
             async for piece in self._fetcher.imported(path, slot, head, start, end):
                 yield piece
-        except (ArchiveChanged, NotInArchive, RangeNotSatisfiable):
+        except (ArchiveChanged, NotInArchive, RangeNotSatisfiable) as error:
             now = await self.look_for(path)
-            if now is not None and now.is_imported:
-                raise
+            if now is not None and now.is_imported:  # a 404 or 412 would be taken for the client's fault
+                raise BadBytes(
+                    f"{path!r} was replaced or deleted in the archive after its import ({error}); write it anew"
+                ) from error
             raise ReplacedMeanwhile(f"{path!r} was replaced while its body was read; ask again") from None
 
     async def look_for(self, path: str) -> Head | None:
