@@ -32,6 +32,7 @@ class Liveness:
 
     def __init__(self, hello: wire.Hello, others: Collection[str], clock: Clock, marks: Marks | None = None) -> None:
         self.on_news: Callable[[], None] = lambda: None
+        self.has_failed_disk: Callable[[], bool] = lambda: False
         self._marks = marks
         self._hello = hello
         self._clock = clock
@@ -55,13 +56,20 @@ class Liveness:
         return self._view.health(node_id) is Health.ALIVE and not self._view.drains(node_id)
 
     def first_live(self, nodes: Sequence[str]) -> str | None:
-        """The first of `nodes` that is alive, preferring those that are not draining; None if all are down."""
-        living = [node for node in nodes if self._view.health(node) is Health.ALIVE]
-        return next((node for node in living if self.is_alive(node)), living[0] if living else None)
+        """The first of `nodes` that is alive, in the order of `by_preference`; None if all are down."""
+        living = (node for node in nodes if self._view.health(node) is Health.ALIVE)
+        return min(living, key=self.reluctance, default=None)
 
     def by_preference(self, nodes: Sequence[str]) -> tuple[str, ...]:
-        """The same nodes, live ones first."""
-        return tuple(sorted(nodes, key=lambda node: not self.is_alive(node)))  # stable: the order is otherwise kept
+        """The same nodes, live ones that are not draining first, and among those the ones with all their disks.
+
+        Background work falls to the first, and a node cannot coordinate the paths of a disk that has failed.
+        """
+        return tuple(sorted(nodes, key=self.reluctance))  # stable: the order is otherwise kept
+
+    def reluctance(self, node_id: str) -> tuple[bool, bool]:
+        """The key of that order."""
+        return not self.is_alive(node_id), self._view.is_degraded(node_id)
 
     def status(self, node_id: str) -> PeerStatus:
         """How a node looks from here; for operators."""
@@ -116,4 +124,6 @@ class Liveness:
 
     def tick(self) -> list[Probe]:
         """Raise suspicion with time; returns which nodes to probe, and through whom."""
+        if self.has_failed_disk() and not self._view.is_degraded(self._hello.node):
+            self._view.announce_degraded()
         return self._view.tick(self._clock.monotonic_s())

@@ -39,12 +39,16 @@ class Health(IntEnum):
 
 
 class Rumour(msgspec.Struct, frozen=True, array_like=True):
-    """A report about a node. `drains`: at this age, the node itself announced that it wants no new work."""
+    """A report about a node, with what it announced itself at this age.
+
+    `drains`: it wants no new work. `is_degraded`: one of its disks has failed. Older versions ignore the latter.
+    """
 
     node: str
     age: Age
     health: int
     drains: bool = False
+    is_degraded: bool = False
 
 
 class Probe(msgspec.Struct, frozen=True):
@@ -91,6 +95,13 @@ class View:
         other = self._others.get(node)
         return other is not None and other.rumour.drains
 
+    def is_degraded(self, node: str) -> bool:
+        """Has the node announced a failed disk?"""
+        if node == self._own.node:
+            return self._own.is_degraded
+        other = self._others.get(node)
+        return other is not None and other.rumour.is_degraded
+
     def rumours(self) -> list[Rumour]:
         """All that this node reports to others, itself first; nothing about nodes that never reported."""
         return [self._own, *(each.rumour for each in self._others.values() if each.rumour.age > NEVER)]
@@ -100,6 +111,10 @@ class View:
         if drains != self._own.drains:
             incarnation, count = self._own.age
             self._own = msgspec.structs.replace(self._own, age=(incarnation, count + 1), drains=drains)
+
+    def announce_degraded(self) -> None:
+        """Announce a failed disk. It stays out of service until the node's next start."""
+        self._own = msgspec.structs.replace(self._own, age=(self._own.age[0], self._own.age[1] + 1), is_degraded=True)
 
     def merge(self, rumours: Iterable[Rumour], now_s: float) -> bool:
         """Merge another node's rumours; True if one was wrong about this node, which must refute it now."""

@@ -48,6 +48,19 @@ def test_a_node_that_drains_is_not_the_first_live_one_here_and_elsewhere() -> No
     assert other.first_live(("n3", "n1", "n2")) == "n1"
 
 
+def test_a_node_with_a_failed_disk_leaves_background_work_to_others_unless_they_drain() -> None:
+    clock = ByHand()
+    own, other = of("n1", clock), of("n2", clock)
+    other.receive(own.pulse())
+    own.has_failed_disk = lambda: True
+    own.tick()
+    other.receive(own.pulse())
+    own.receive(other.pulse())
+    assert own.first_live(NAMES) == other.first_live(NAMES) == "n2"
+    other.draining = True
+    assert other.first_live(NAMES) == "n1"
+
+
 def test_a_node_that_is_reported_down_refutes_it_at_once() -> None:
     clock = ByHand()
     own, other = of("n1", clock), of("n2", clock)

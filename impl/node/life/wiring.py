@@ -75,6 +75,7 @@ def gather(settings: Settings, topology: Topology, opened: Opened, doors: Doors)
         network=doors.network,
         before_bytes=opened.tracer.flush,
     )
+    endpoint.liveness.has_failed_disk = lambda: not all(opened.store.health.values())
     endpoint.carry(opened.record.epochs)
     places = Dealt(opened.directories)
 

@@ -44,4 +44,6 @@ class Schedule:
 
     def _now(self) -> object:
         others = [self._liveness.status(node) for node in self._topology.others]
-        return self._topology.epoch, self._liveness.draining, others  # the slots of a node that drains fall to others
+        # the slots of a node that drains, or has a failed disk, fall to others
+        shunned = [self._liveness.reluctance(node) for node in self._topology.nodes]
+        return self._topology.epoch, shunned, others
