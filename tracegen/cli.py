@@ -44,6 +44,7 @@ from tracegen.shrink.command import shrink_command
 from tracegen.soak.command import rejudge_command, replay_command, soak_command
 from tracegen.swarm.command import sim_command
 from tracegen.swarm.hunt_command import hunt_mutants
+from tracegen.swarm.incidents_command import incidents_command
 from tracegen.swarm.log_tier_command import log_tier_command
 from tracegen.swarm.store_command import store_command
 from tracegen.swarm.volumes_command import volumes_command
@@ -227,6 +228,7 @@ for name, command in (
     ("volumes", volumes_command),
     ("log-tier", log_tier_command),
     ("store", store_command),
+    ("incidents", incidents_command),
     ("clean", clean_command),
     ("crash", crash_command),
     ("rejudge", rejudge_command),

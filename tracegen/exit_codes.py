@@ -88,6 +88,11 @@ EXIT_CODES: Final = {
         "something was found (with --mutant: no seed shows it)",
         "could not be tried",
     ),
+    "incidents": ExitCodes(
+        "every promise held (with --mutant: some incident shows it)",
+        "some promise was broken (with --mutant: no incident shows it)",
+        "could not be tried",
+    ),
     "system": ExitCodes(
         "accepted, and every kind of fault took effect",
         "refused: the output has the few operations, or the event, that show it",

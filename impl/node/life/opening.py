@@ -354,9 +354,11 @@ def initialise(
             begin_first_life(store, node_id)
 
 
-def accept_copies(settings: Settings, cluster: Cluster, node_id: str, may_migrate: bool = True) -> None:
+def accept_copies(
+    settings: Settings, cluster: Cluster, node_id: str, doors: Doors | None = None, may_migrate: bool = True
+) -> None:
     """Declare that all nodes were restored from copies of their disks; raises ConfigError if one is empty, DiskFull."""
-    start = _Start(settings, cluster, node_id, Doors(), may_migrate)
+    start = _Start(settings, cluster, node_id, doors or Doors(), may_migrate)
     with ExitStack() as undo:
         undo.callback(_lock(start).close)
         store = _open_disks(start, undo).store

@@ -8,8 +8,9 @@ import hashlib
 import random
 import signal
 from collections.abc import Callable, Sequence
+from contextlib import closing, nullcontext
 from functools import partial
-from typing import Final
+from typing import Final, cast
 
 import msgspec
 
@@ -19,6 +20,7 @@ from impl.model import INLINE_BODY_BYTES_MAX
 from impl.storage.engine import Engine
 from impl.storage.engines import ENGINES, Opening, open_engine
 from impl.storage.memory import Budget
+from impl.storage.sqlite.engine import Sqlite
 from tracegen.archive.face import Existing
 from tracegen.archive.shape import KEY_PREFIX, NO_ARCHIVE, ArchiveShape
 from tracegen.backend.face import Crossing, NodeState
@@ -37,7 +39,7 @@ from tracegen.backend.sim.node import SimNode
 from tracegen.backend.sim.old_copies import old_for_certain
 from tracegen.backend.sim.query_audit import audit_queries
 from tracegen.backend.sim.rest import Rest
-from tracegen.backend.sim.rotting import rot, rot_log
+from tracegen.backend.sim.rotting import rot, rot_database, rot_log
 from tracegen.backend.sim.rules import DRILLS, SimCourier
 from tracegen.backend.sim.settings import (
     SECRET,
@@ -205,7 +207,7 @@ class SimCluster:
         durable = node.disks if ENGINES[name].is_durable else ()
         return [partial(open_engine, name, each.path, Opening(disk.at(each.path), Budget(0))) for each in durable]
 
-    def _numbered(self, node: str) -> dict[int, SimDisk]:
+    def numbered_disks(self, node: str) -> dict[int, SimDisk]:
         """The disks of a node, by the numbers that the node gives them."""
         settings = next(each for each in self._settings.nodes if each.node_id == node)
         return {number: self._disks[node].at(disk.path) for number, disk in enumerate(settings.disks, 1)}
@@ -364,7 +366,7 @@ class SimCluster:
 
     async def copy_disk(self, node: str) -> None:
         self._copied_ms[node] = self._now_ms()
-        for disk in self._numbered(node).values():
+        for disk in self.numbered_disks(node).values():
             disk.copy()
 
     async def restore_disk(self, node: str) -> int:
@@ -373,15 +375,22 @@ class SimCluster:
         self._lost_registers.add(node)
         ends_ms = [end_ms for other, end_ms in self._ends_ms if other != node]
         old = old_for_certain(self._places.traces, node, self._copied_ms[node], self._now_ms(), ends_ms)
-        disks = self._numbered(node)
+        disks = self.numbered_disks(node)
         return sum(disks[number].put_back() for number in sorted(old))
 
     async def rot_rows(self, node: str, seed: str, table: str) -> int:
         assert self._nodes[node].owner is None, f"{node} has its disk in use"
         self._lost_registers.add(node)
         if table == "log":
-            return sum(rot_log(disk, seed) for disk in self._numbered(node).values())
+            return sum(rot_log(disk, seed) for disk in self.numbered_disks(node).values())
         return sum(rot(opening(), self._disks[node], seed, table) for opening in self._databases[node])
+
+    def rot_paths(self, node: str, *paths: str) -> None:
+        """Let these rows rot on a node with one SQLite database, also while it runs."""
+        self._lost_registers.add(node)
+        inside = self._nodes[node].inside()
+        with nullcontext(inside.uncached_engine()) if inside else closing(self._databases[node][0]()) as engine:
+            rot_database(cast(Sqlite, engine).connection, node, paths)
 
     async def spoil_part(self, node: str) -> bool:
         return self._disks[node].spoil()

@@ -1,6 +1,6 @@
 """The inside of a running simulated node: what its disks hold, what it believes that they hold, and what it works on.
 
-This is the only module that reads the server's private state. It changes nothing, and judges nothing: see `rest.py`.
+This is the only module that reads the server's private state. It judges nothing: see `rest.py`.
 """
 
 from collections.abc import Iterator, Mapping
@@ -20,7 +20,7 @@ from impl.node.life.running import Running
 from impl.node.replica.grants import Grants
 from impl.storage.digests import counted
 from impl.storage.disks import Disks
-from impl.storage.engine import RottenRows
+from impl.storage.engine import Engine, RottenRows
 from impl.storage.keyvalue.engine import KeyValueEngine
 from impl.storage.memory import ENTRY_BYTES, Budget
 from impl.storage.opened import INCARNATION
@@ -110,6 +110,15 @@ class Inside:
     def marks_on_disk(self) -> Mapping[str, int]:
         """The marks of other nodes that it has written down."""
         return self.store.known_marks
+
+    def disk_of(self, slot: int) -> int:
+        """The number of the disk that holds a slot."""
+        return (self.store._by_slot[slot] if isinstance(self.store, Disks) else self.store).disk
+
+    def uncached_engine(self) -> Engine:
+        """The engine of its first disk, whose cache is emptied, as other requests would do in time."""
+        self._all[0]._cache.drop(lambda _: True)
+        return self._all[0].engine
 
     def cached(self, path: str) -> Register | None:
         """The register of a path, if it is in memory."""

@@ -58,7 +58,7 @@ HALF_DONE_WRITES_MAX: Final = 8
 """A kill during work on the disk lets fewer writes than this complete."""
 ACCEPT_S: Final = 0.3
 """For how long after it has deleted a part a node is watched for a head that was being written, and names it."""
-ENDLESS: Final = ("BackgroundTask._keep_looking", "Channel.keep", "Peers._watch", "SimNode._watch")
+ENDLESS: Final = ("BackgroundTask._keep_looking", "Channel.keep", "Peers._watch")
 """The tasks that run as long as their node does."""
 
 Result = TypeVar("Result")
@@ -261,13 +261,24 @@ class SimNode:
                 incarnation.running.abandon()
         self._buried.clear()
 
+    def command(self, prepare: Callable[[Settings, ClusterTable, str, Doors], None]) -> str:
+        """Do what `start --init` or `start --restored` does. Returns the refusal, or ""."""
+        try:
+            prepare(self._settings, self._table, self.name, self._doors(is_new=False))
+        except AmberioError as error:
+            return str(error)
+        return ""
+
     async def _start(self, is_new: bool) -> Running:
-        network = Dialler(self._network, self.name)
-        doors = Doors(
+        log = structlog.get_logger("amberio")
+        return await start_node(self._settings, self._table, self.name, log, self._doors(is_new))
+
+    def _doors(self, is_new: bool) -> Doors:
+        return Doors(
             clock=self.clock,
             random=self._random,
             disk=self.disk,
-            network=network,
+            network=Dialler(self._network, self.name),
             lock=NoLock,
             archive=self._open_archive,
             log_tier=self.log_tier,
@@ -276,7 +287,6 @@ class SimNode:
             receive=self._receive,
             is_new=is_new,
         )
-        return await start_node(self._settings, self._table, self.name, structlog.get_logger("amberio"), doors)
 
     @asynccontextmanager
     async def _receive(self, uninitialised: Uninitialised) -> AsyncIterator[None]:
@@ -301,6 +311,9 @@ class SimNode:
         if now.serving:
             await asyncio.wait(now.serving.values(), timeout=DRAIN_S)
         await running.close()
+        for task in now.owner.unfinished():
+            if _function_of(task) in ENDLESS and not task.cancelling():
+                self.violations[f"{self.name} has closed its disks, and goes on in {_function_of(task)}"] = None
 
     async def _watch(self, now: _Incarnation, running: Running) -> None:
         """Stop the node once its disk has failed, as the server does."""
@@ -384,8 +397,10 @@ class SimNode:
     def unfinished(self) -> list[str]:
         """Its tasks that should end, and have not."""
         tasks = self.owner.unfinished() if self.owner is not None else []
-        named = ((getattr(task.get_coro(), "__qualname__", ""), task.get_name()) for task in tasks)
-        return [f"{function} (task {number})" for function, number in named if function not in ENDLESS]
+        named = ((_function_of(task), task.get_name()) for task in tasks)
+        return [
+            f"{function} (task {number})" for function, number in named if function not in (*ENDLESS, "SimNode._watch")
+        ]
 
     @property
     def reserves_short(self) -> bool:
@@ -451,6 +466,10 @@ class SimNode:
                     return route.operations[request.method]
             raise AssertionError(f"no route for {request.method} {request.path}")
         return found
+
+
+def _function_of(task: "asyncio.Task[Any]") -> str:
+    return getattr(task.get_coro(), "__qualname__", "")
 
 
 def _request(request_id: str, method: str, target: str, headers: Sequence[tuple[str, str]]) -> Request:

@@ -1,6 +1,7 @@
 """Bit rot in the database of a simulated node."""
 
 import random
+from collections.abc import Sequence
 from typing import Final
 
 import apsw
@@ -64,15 +65,15 @@ def page_of(connection: apsw.Connection, table: str) -> range:
     return range((number - 1) * size_bytes, number * size_bytes)
 
 
-def rot_database(connection: apsw.Connection, seed: str) -> int:
+def rot_database(connection: apsw.Connection, seed: str, only: Sequence[str] = ()) -> int:
     """Flip a bit in the head or body of up to ROWS_MAX rows, and in most of their summaries. Returns how many rows.
 
-    Simulated disks have no page checksums: the rows' own checksums detect it.
+    `only` names the rows. Simulated disks have no page checksums: the rows' own checksums detect it.
     """
-    execute = connection.execute
-    draw, of_summary = random.Random(seed), random.Random(f"{seed}/summaries")
-    paths = [path for (path,) in execute("SELECT path FROM registers WHERE head IS NOT NULL ORDER BY path")]
-    chosen = draw.sample(paths, min(ROWS_MAX, len(paths)))
+    draw = random.Random(seed)
+    paths = [path for (path,) in connection.execute("SELECT path FROM registers WHERE head IS NOT NULL ORDER BY path")]
+    execute, of_summary = connection.execute, random.Random(f"{seed}/summaries")
+    chosen = only or draw.sample(paths, min(ROWS_MAX, len(paths)))
     for path in chosen:
         ((summary, head, body),) = execute("SELECT summary, head, body FROM registers WHERE path = ?", (path,))
         column, found = ("body", body) if body and draw.random() < 0.7 else ("head", head)

@@ -266,7 +266,7 @@ class SimDisk:
         if str(file) not in self._files:
             raise FileNotFoundError(errno.ENOENT, "no such file", str(file))
         if not self.is_broken_off():
-            self._drop(str(file))
+            self.drop(str(file))
             self.removed.add(file.name)
             self.on_remove(str(file))
 
@@ -347,9 +347,10 @@ class SimDisk:
 
     def delete(self, name: str) -> None:
         if not self._is_over:
-            self._drop(name)
+            self.drop(name)
 
-    def _drop(self, name: str) -> None:
+    def drop(self, name: str) -> None:
+        """A file is gone, if there was one."""
         self.give_room(len(self._files.pop(name, SimFile()).content))
 
 

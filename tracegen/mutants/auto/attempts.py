@@ -29,7 +29,7 @@ from tracegen.mutants.auto import probes
 from tracegen.mutants.catalogue import SOURCES, Change, write_mutant
 from tracegen.mutants.start import compiled, install
 from tracegen.places import RunPlaces
-from tracegen.swarm import draw_changes, draw_codes, log_tier_command, store_command
+from tracegen.swarm import draw_changes, draw_codes, incidents_command, log_tier_command, store_command
 from tracegen.swarm.child import Child
 from tracegen.systems.amberio.watch.findings import look
 
@@ -46,6 +46,8 @@ LOG_TIER_SEEDS: Final = range(1, 7)
 STORE: Final = "the store"
 STORE_SEEDS: Final = range(1, 121, 6)
 """Its runs are short, so an attempt has all seeds up to the next of these."""
+INCIDENT: Final = "the incident "
+INCIDENT_SEEDS: Final = (1, 2)
 ON_REAL_NODES: Final = (
     *("archive-in-a-directory", "archive-large-objects", "archive-lost-answers", "archive-refuses-keys"),
     "archive-taken-over",
@@ -62,7 +64,7 @@ _of_thread: Final = threading.local()
 
 
 class Attempt(msgspec.Struct, frozen=True):
-    """A seed, with the name of a shipped scenario, a crash test, LOG_TIER or STORE. Without one, it is drawn."""
+    """A seed, with the name of a scenario, an INCIDENT, a crash test, LOG_TIER or STORE. Without one, it is drawn."""
 
     seed: int
     scenario: str = ""
@@ -88,10 +90,11 @@ def scenario_attempts() -> list[Attempt]:
 
 
 def all_attempts() -> list[Attempt]:
-    """The first seeds of the swarm's ranges, the store and the log tier; the scenarios; and the crash tests."""
+    """The first seeds of the swarm's ranges, the store and the log tier; incidents, scenarios and crash tests."""
     return [
         *(Attempt(seed) for seed in SEEDS),
         *(Attempt(seed, STORE) for seed in STORE_SEEDS),
+        *(Attempt(seed, INCIDENT + name) for seed in INCIDENT_SEEDS for name in incidents_command.incident_names()),
         *scenario_attempts(),
         *(Attempt(seed, LOG_TIER) for seed in LOG_TIER_SEEDS),
         *(Attempt(1, name) for name in (*_CRASHED, ROT)),
@@ -180,6 +183,8 @@ def _findings(attempt: Attempt, keep: Path) -> Sequence[str]:
         return log_tier_command.try_seed(attempt.seed, RunPlaces(keep / "run")).found
     if attempt.scenario == STORE:
         return store_command.try_seeds(range(attempt.seed, attempt.seed + STORE_SEEDS.step))[-1].found
+    if attempt.scenario.startswith(INCIDENT):
+        return incidents_command.try_incident(attempt.scenario.removeprefix(INCIDENT), [attempt.seed]).found
     return _simulate(attempt, keep)
 
 

@@ -1,0 +1,170 @@
+"""Incidents in which the archive refuses, loses or spoils objects (docs/archive.md)."""
+
+import asyncio
+from dataclasses import replace
+from typing import Final
+
+from impl.archive.face import KEY_BYTES_MAX
+from tracegen.archive.face import Existing
+from tracegen.archive.shape import KEY_PREFIX, ArchiveShape
+from tracegen.backend.sim.archive import Faults
+from tracegen.backend.sim.incidents.site import A_WHILE_S, LARGE, Incident, Site, expect, until
+from tracegen.scenario import ClusterShape
+from tracegen.systems.amberio.workload.existing import STATE
+
+OLD: Final = {"old/large": bytes(LARGE), "old/small": b"small", "old/empty": b"", "top": b"top"}
+"""What the archive holds from before the cluster."""
+
+
+async def key_is_refused(site: Site) -> None:
+    """A write-through that the archive refuses, while it takes others, gets a 424. It is kept, and shipped later."""
+    site.archive.refused_keys.add(f"{KEY_PREFIX}a")
+    site.bodies["a"] = b"refused"
+    await site.must(424, "PUT", "a", b"refused")
+    await site.read("a")
+    await site.put("b")
+    site.archive.faults.refuse = True
+    site.bodies["c"] = b"waits"
+    await site.must(503, "PUT", "c", b"waits")
+    await asyncio.sleep(A_WHILE_S)
+    expect("what is set aside", await _set_aside(site), ["a"])
+    site.archive.faults.refuse = False
+    site.archive.refused_keys.clear()
+    await _until_shipped(site)
+
+
+async def key_is_too_long(site: Site) -> None:
+    """The longest key that S3 takes is archived. A longer one is refused when it is written."""
+    longest = "x" * (KEY_BYTES_MAX - len(KEY_PREFIX))
+    await site.must(404, "GET", f"{longest}x")
+    await site.must(400, "PUT", f"{longest}x", b"refused")
+    await site.must(404, "DELETE", f"{longest}x")
+    await site.put(longest)
+    await _until_shipped(site)
+
+
+async def unshipped_body_is_lost(site: Site) -> None:
+    """A body that is lost before it is shipped is set aside, and holds up no other."""
+    site.archive.faults.outage = "refuses"
+    await site.put("a", "b")
+    site.lose_body("a")
+    site.archive.faults.outage = None
+    await until("nothing waits", lambda: not site.metric("unshipped"))
+    expect("what is set aside, and archived", (await _set_aside(site), [*_archived(site)]), (["a"], ["b"]))
+    await site.put("a")
+    await _until_shipped(site)
+
+
+async def evicted_body_rots(site: Site) -> None:
+    """Bytes that have rotted in the archive are never served. An outage is not mistaken for that."""
+    await site.put("a", "b")
+    await until("both are evicted", lambda: not site.holders("a") + site.holders("b"))
+    site.archive.rot(f"{KEY_PREFIX}a")
+    await site.must(500, "GET", "a")
+    site.archive.faults.outage = "refuses"
+    await site.must(503, "GET", "b")
+    site.archive.faults.outage = None
+    await site.delete("a")
+    await _until_shipped(site)
+
+
+async def archived_body_is_lost(site: Site) -> None:
+    """A new disk takes from the archive what no other node has any more."""
+    await site.put("a")
+    await _until_shipped(site)
+    await site.stop("n3")
+    await site.cluster.lose_disk("n3")
+    site.lose_body("a")
+    await site.start("n3")
+    await until("the new disk has its share", lambda: "n3" in site.holders("a"))
+
+
+async def imports_are_restored(site: Site) -> None:
+    """Imported objects that have been restored are served without the archive. Only folders become buckets."""
+    site.bodies |= OLD
+    await site.put("deleted")
+    await site.delete("deleted")
+    for path in ("deleted", "unknown"):
+        await site.must(404, "POST", f"{STATE}/restore/{path}")
+    for path in OLD:
+        await site.must(200, "POST", f"{STATE}/restore/{path}")
+    await site.must(404, "HEAD", "/top")
+    await site.must(200, "HEAD", "/old")
+    site.archive.faults.outage = "refuses"
+    await site.read(*OLD)
+    site.archive.faults.outage = None
+    await _until_shipped(site)
+
+
+async def import_is_replaced(site: Site) -> None:
+    """An imported object that somebody replaces or deletes in the archive is reported as lost, and not as missing."""
+    site.bodies |= OLD
+    await asyncio.sleep(A_WHILE_S)
+    site.archive.hold([Existing(f"{KEY_PREFIX}old/small", b"other", "text/plain")])
+    await site.archive.access("somebody").delete_object(f"{KEY_PREFIX}old/large", None)
+    for path in ("old/small", "old/large"):
+        await site.must(500, "GET", path)
+        await site.put(path)
+    await _until_shipped(site)
+
+
+async def stopped_while_it_hangs(site: Site) -> None:
+    """Nodes stop in time while the archive is silent, and ship what was under way after their next start."""
+    site.bodies |= OLD
+    await asyncio.sleep(A_WHILE_S)
+    site.archive.faults.outage = "silent"
+    site.bodies["a"] = b"under way"
+    asking = asyncio.gather(site.ask("PUT", "a", b"under way"), site.ask("GET", "old/large"))
+    await asyncio.sleep(A_WHILE_S)
+    began_s = site.cluster.loop.time()
+    await site.stop(*site.cluster.nodes)
+    expect("whether they stopped within 15 s", site.cluster.loop.time() - began_s < 15, True)
+    expect("the requests that succeeded", [each for each in await asking if each.status in (200, 201)], [])
+    site.archive.faults.outage = None
+    await site.start(*site.cluster.nodes)
+    await _until_shipped(site)
+
+
+async def archive_asks_for_time(site: Site) -> None:
+    """A node leaves the archive alone for as long as it asks, and gets through although most writes fail."""
+    await asyncio.sleep(1)
+    site.archive.faults = Faults(throttle=1.0, retry_after_s=4.0)
+    await site.put("a", size_bytes=3 * LARGE)
+    await asyncio.sleep(3)
+    expect("whether it was asked more than once, and probed", site.archive.done["throttle"] > 2, False)
+    site.archive.faults = Faults(fail=0.6, only=frozenset({"upload_part", "put_object"}))
+    await site.put("b", "c", size_bytes=3 * LARGE)
+    await _until_shipped(site)
+    site.archive.faults = Faults()
+
+
+def _archived(site: Site) -> dict[str, bytes]:
+    return {key.removeprefix(KEY_PREFIX): body for key, (_, body) in site.archive.objects().items()}
+
+
+async def _until_shipped(site: Site) -> None:
+    there = {path: body for path, body in site.bodies.items() if body is not None}
+    await until("the archive has every object, and no other", lambda: _archived(site) == there)
+
+
+async def _set_aside(site: Site) -> list[str]:
+    return [each["path"] for each in (await site.json(STATE))["refused"]]
+
+
+THREE: Final = ClusterShape(slots=2, parts_grace_s=2.0)
+BACK: Final = ArchiveShape("s3", "write_back", request_life_s=2.0)
+THROUGH: Final = replace(BACK, mode="write_through")
+IMPORTING: Final = replace(THROUGH, holds=len(OLD))
+EXISTING: Final = tuple(Existing(KEY_PREFIX + path, body, "text/plain") for path, body in OLD.items())
+INCIDENTS: Final = {
+    "key-is-refused": Incident(key_is_refused, THREE, THROUGH),
+    "key-is-too-long": Incident(key_is_too_long, THREE, IMPORTING),
+    "unshipped-body-is-lost": Incident(unshipped_body_is_lost, THREE, BACK),
+    "evicted-body-rots": Incident(evicted_body_rots, THREE, replace(BACK, evict_above_bytes=1)),
+    "archived-body-is-lost": Incident(archived_body_is_lost, THREE, BACK),
+    "archived-stripe-is-lost": Incident(archived_body_is_lost, replace(THREE, code="rs 2+1"), BACK),
+    "imports-are-restored": Incident(imports_are_restored, THREE, IMPORTING, EXISTING),
+    "import-is-replaced": Incident(import_is_replaced, THREE, IMPORTING, EXISTING),
+    "stopped-while-it-hangs": Incident(stopped_while_it_hangs, THREE, replace(IMPORTING, request_life_s=900), EXISTING),
+    "archive-asks-for-time": Incident(archive_asks_for_time, ClusterShape(1, 1, 1, slots=2), BACK),
+}

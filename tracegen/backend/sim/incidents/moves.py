@@ -1,0 +1,113 @@
+"""Incidents that hold up a change of membership (docs/membership.md)."""
+
+import asyncio
+from dataclasses import replace
+from typing import Final
+
+from impl.node.moving import register
+from tracegen.backend.sim.incidents.site import A_WHILE_S, Incident, Site, expect, until
+from tracegen.scenario import ClusterShape
+
+PATHS: Final = tuple(f"object-{number}" for number in range(8))
+
+
+async def lost_body_stops_a_move(site: Site) -> None:
+    """A move copies all other objects, names the lost one, and ends once that is deleted."""
+    await site.put("lost", *PATHS)
+    site.lose_body("lost")
+    await site.change("replace n3 n4")
+    await site.must_wait("paths are not copied, such as lost")
+    expect("what the receiver lacks", set(PATHS) - site.rows("n4"), set())
+    await site.delete("lost")
+    await site.change("settle; find copies")
+
+
+async def copied_body_is_lost(site: Site) -> None:
+    """A move ends only if the copies are still there when it verifies them."""
+    await site.put(*PATHS)
+    await site.change("limit 200000; replace n3 n4")
+    await until("an object is copied", lambda: PATHS[0] in site.rows("n4"))
+    site.lose_body(PATHS[0])
+    await site.must_wait(PATHS[0])
+    await site.put(PATHS[0])
+    await site.change("settle; find copies")
+
+
+async def move_is_paused(site: Site) -> None:
+    """Nothing is copied while a move is paused, or while its sources have no quorum."""
+
+    def copied() -> int:
+        return sum("n4" in site.holders(path) for path in PATHS)
+
+    await site.put(*PATHS)
+    await site.change("limit 50000; replace n3 n4")
+    await until("a part is copied", copied)
+    await site.change("pause; sleep 0.5")
+    before = copied()
+    await asyncio.sleep(A_WHILE_S)
+    expect("the parts copied during the pause", copied(), before)
+    await site.change("resume")
+    await site.stop("n2", "n3")
+    await site.must_wait("too few nodes say what they hold")
+    await site.start("n2")
+    await site.change("limit 100000000; settle; find copies")
+
+
+async def leaving_holder_is_down(site: Site) -> None:
+    """A node that holds shards is not removed while it is down: it may have the last ones of some stripe."""
+    await site.put(*PATHS)
+    leaving = site.holders(PATHS[0])[0]
+    await site.stop(leaving)
+    await site.change(f"remove {leaving}")
+    await site.must_wait(f"shards cannot be moved while {leaving} is down")
+    await site.cluster.start_node(leaving)
+    await site.change("settle")
+    expect("the shards on the other nodes", {len({*site.holders(path)} - {leaving}) for path in PATHS}, {3})
+    await site.stop(leaving)
+
+
+async def disk_fails_before_a_move(site: Site) -> None:
+    """A node with a failed disk leaves a move to others, and does not pass for one that holds nothing there."""
+    await site.put(*PATHS)
+    await site.fail_disk("n1", register.PATH)
+    await site.change("limit 50000; replace n3 n4")
+    await until("a part is copied", lambda: any("n4" in site.holders(path) for path in PATHS))
+    await site.stop("n3")
+    await site.must_wait("a disk has failed")
+    await site.mend_disks("n1")
+    await site.start("n1")
+    await site.change("limit 100000000; settle; find copies")
+
+
+async def node_with_a_failed_disk_is_replaced(site: Site) -> None:
+    """The first node can be replaced after the disk has failed on which it kept the membership."""
+    await site.put(*PATHS)
+    await site.fail_disk("n1", register.PATH)
+    await site.change("replace n1 n4; settle; find copies")
+    await site.mend_disks("n1")
+
+
+async def row_rots_that_has_moved(site: Site) -> None:
+    """A rotten row of a slot that has moved away is dropped, not recovered."""
+    await site.put(*PATHS, size_bytes=1)
+    await site.stop("n3")
+    await site.change("add n4, weight n3 0.01; settle")
+    moved = {path for path in PATHS if "n3" not in site.running("n1").node.locate(path)[1].nodes}
+    site.cluster.rot_paths("n3", *sorted(moved))
+    await site.start("n3")
+    await until("n3 has dropped what has moved", lambda: moved and not moved & site.rows("n3"))
+
+
+WITH_A_SPARE: Final = ClusterShape(nodes=4, spares=1, slots=4, parts_grace_s=2.0)
+UNHEALED: Final = replace(WITH_A_SPARE, heal_every_s=0)
+TWO_DISKS: Final = replace(UNHEALED, disks_per_node=2, slots=8)
+INCIDENTS: Final = {
+    "lost-body-stops-a-move": Incident(lost_body_stops_a_move, UNHEALED),
+    "lost-stripe-stops-a-move": Incident(lost_body_stops_a_move, replace(UNHEALED, code="rs 2+1")),
+    "copied-body-is-lost": Incident(copied_body_is_lost, UNHEALED),
+    "move-is-paused": Incident(move_is_paused, UNHEALED),
+    "leaving-holder-is-down": Incident(leaving_holder_is_down, replace(UNHEALED, spares=0, code="rs 2+1")),
+    "disk-fails-before-a-move": Incident(disk_fails_before_a_move, TWO_DISKS),
+    "node-with-a-failed-disk-is-replaced": Incident(node_with_a_failed_disk_is_replaced, TWO_DISKS),
+    "row-rots-that-has-moved": Incident(row_rots_that_has_moved, WITH_A_SPARE),
+}

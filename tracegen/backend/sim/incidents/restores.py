@@ -1,0 +1,119 @@
+"""Incidents after which a cluster starts from copies of its disks, or from empty ones (docs/backup.md)."""
+
+import asyncio
+from typing import Final
+
+from impl.node.life.opening import accept_copies, initialise
+from tracegen.backend.sim.incidents.site import A_WHILE_S, Incident, Site, expect, until
+from tracegen.scenario import ClusterShape
+
+
+async def cluster_is_restored(site: Site) -> None:
+    """With --restored on all nodes, a cluster has all from before the first copy, and nothing after the last."""
+    nodes = site.cluster.nodes
+    await site.put("before", "overwritten")
+    for node in nodes:
+        await site.cluster.copy_disk(node)
+        await site.put("between")
+        await asyncio.sleep(2)
+    then = dict(site.bodies)
+    await site.put("after", "overwritten")
+    await site.stop(*nodes)
+    for node in nodes:
+        site.cluster.numbered_disks(node)[1].put_back()
+        expect(f"the refusal of --restored on {node}", site.cluster.sim_node(node).command(accept_copies), "")
+    await site.start(*nodes)
+    site.bodies = then | {"after": None}
+    await site.put("between")
+
+
+async def one_node_is_restored(site: Site) -> None:
+    """With --restored on one node alone, it refuses to start and names the others. An empty disk is the way out."""
+    await site.put("a")
+    await site.cluster.copy_disk("n1")
+    await site.put("a", "b")
+    await site.stop("n1")
+    site.cluster.numbered_disks("n1")[1].put_back()
+    site.cluster.sim_node("n1").command(accept_copies)
+    await site.must_not_start("n1", "but not n2, n3")
+    await site.cluster.lose_disk("n1")
+    expect(
+        "whether --restored refuses an empty disk", "empty" in site.cluster.sim_node("n1").command(accept_copies), True
+    )
+    await site.start("n1")
+
+
+async def cluster_is_founded_again(site: Site) -> None:
+    """With --init, a majority serves before the last node has ever started. A second --init changes nothing."""
+    await _empty_all(site)
+    for path in ("a", "b"):
+        for node in ("n1", "n2"):
+            expect(f"the refusal of --init on {node}", site.cluster.sim_node(node).command(initialise), "")
+        await site.start("n1", "n2")
+        await site.put(path)
+        await site.stop("n1", "n2")
+    await site.start(*site.cluster.nodes)
+
+
+async def empty_nodes_meet(site: Site) -> None:
+    """Without --init, empty nodes wait for each other, and then serve."""
+    await _empty_all(site)
+    *first, last = site.cluster.nodes
+    starting = asyncio.create_task(site.start(*first))
+    await asyncio.sleep(A_WHILE_S)
+    expect("who serves before all have met", [node for node in first if site.cluster.sim_node(node).is_serving], [])
+    await asyncio.gather(starting, site.start(last))
+    await site.put("a")
+
+
+async def stranger_is_emptied(site: Site) -> None:
+    """A node on an empty disk that is no member yet waits until it is added."""
+    await site.put("a")
+    await site.stop("n4")
+    await site.cluster.lose_disk("n4")
+    starting = asyncio.create_task(site.start("n4"))
+    await asyncio.sleep(A_WHILE_S)
+    expect("whether n4 has begun a life", site.cluster.sim_node("n4").is_serving, False)
+    await site.change("add n4; settle")
+    await starting
+
+
+async def answer_is_lost_with_the_power(site: Site) -> None:
+    """After a power cut of all nodes, a retry gets its first outcome, marked as such."""
+    site.bodies["a"] = b"once"
+    await site.must(201, "PUT", "a", b"once", x_amberio_write_id="w")
+    await asyncio.gather(*map(site.cluster.cut_power, site.cluster.nodes))
+    await site.start(*site.cluster.nodes)
+    await site.must(200, "PUT", "a", b"once", x_amberio_write_id="w")
+    await site.must(409, "PUT", "a", b"another", x_amberio_write_id="w")
+
+
+async def clock_is_wrong(site: Site) -> None:
+    """A node whose clock is far off tells clients to use another one, until it is set right."""
+
+    def unready() -> list[str]:
+        return [node for node in site.cluster.nodes if site.running(node).node.not_ready()]
+
+    site.cluster.set_skew_ms("n2", 3_600_000)
+    await until("only n2 is not ready", lambda: unready() == ["n2"])
+    site.cluster.set_skew_ms("n2", 0)
+    await until("all are ready", lambda: not unready())
+
+
+async def _empty_all(site: Site) -> None:
+    await site.stop(*site.cluster.nodes)
+    await asyncio.gather(*map(site.cluster.lose_disk, site.cluster.nodes))
+
+
+THREE: Final = ClusterShape(slots=4)
+INCIDENTS: Final = {
+    "cluster-is-restored": Incident(cluster_is_restored, THREE),
+    "one-node-is-restored": Incident(one_node_is_restored, THREE),
+    "cluster-is-founded-again": Incident(cluster_is_founded_again, THREE),
+    "empty-nodes-meet": Incident(empty_nodes_meet, THREE),
+    "empty-nodes-without-replicas-meet": Incident(empty_nodes_meet, ClusterShape(2, 1, 1, slots=4)),
+    "empty-node-is-alone": Incident(empty_nodes_meet, ClusterShape(1, 1, 1, slots=4)),
+    "stranger-is-emptied": Incident(stranger_is_emptied, ClusterShape(4, slots=4, spares=1)),
+    "answer-is-lost-with-the-power": Incident(answer_is_lost_with_the_power, THREE),
+    "clock-is-wrong": Incident(clock_is_wrong, THREE),
+}

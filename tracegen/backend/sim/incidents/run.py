@@ -1,0 +1,41 @@
+"""Runs one incident. In the end, every path must hold what its script expects, and the cluster must come to rest."""
+
+import tempfile
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from tracegen.backend.sim.cluster import SimCluster
+from tracegen.backend.sim.incidents import archive, losses, moves, restores
+from tracegen.backend.sim.incidents.site import Broken, Incident, Site, expect
+from tracegen.backend.sim.loop import SimLoop, Stuck, no_collection
+from tracegen.backend.sim.small_limits import changed_limits, short_scans, small_limits
+from tracegen.errors import HarnessError
+from tracegen.places import RunPlaces
+
+INCIDENTS: Final[Mapping[str, Incident]] = losses.INCIDENTS | moves.INCIDENTS | restores.INCIDENTS | archive.INCIDENTS
+SIMULATED_S_MAX: Final = 600.0
+
+
+def simulate(name: str, seed: int) -> list[str]:
+    """One line for each finding. The seed draws timings, the nodes that are asked, and small limits if it is even."""
+    incident, loop = INCIDENTS[name], SimLoop(SIMULATED_S_MAX)
+    limits = [] if seed % 2 else small_limits(seed) + short_scans(seed)
+    with tempfile.TemporaryDirectory(prefix="amberio-incident-") as room, no_collection(), changed_limits(limits):
+        places = RunPlaces(Path(room))
+        cluster = SimCluster(incident.shape, places, loop, str(seed), archive=incident.archive, trace=False)
+        try:
+            return loop.run_until_complete(_follow(incident, Site(cluster, seed)))
+        except (Broken, HarnessError, Stuck) as error:
+            return [str(error), *loop.errors]
+        finally:
+            cluster.close()
+            loop.let_go()
+
+
+async def _follow(incident: Incident, site: Site) -> list[str]:
+    await site.cluster.start(incident.existing)
+    await incident.script(site)
+    await site.read(*site.bodies)
+    expect("the list", await site.listed(), sorted(path for path, body in site.bodies.items() if body is not None))
+    return [*site.cluster.operators.problems, *await site.cluster.stop()]
