@@ -8,6 +8,9 @@ from typing import Final
 LOG_LINES: Final = 12
 LINE_CHARACTERS: Final = 500
 
+IN_MEMORY: Final = Path("/dev/shm") if Path("/dev/shm").is_dir() else None
+"""Where to put temporary directories that are written a lot."""
+
 
 @dataclass(frozen=True)
 class RunPlaces:

@@ -19,9 +19,10 @@ import msgspec
 from checker.dask_cluster import Call, DaskCluster, connect
 from checker.errors import CannotCheck
 from tracegen.errors import HarnessError
+from tracegen.places import IN_MEMORY
 from tracegen.swarm.child import call_in_child
 from tracegen.swarm.pool import Chunk, TryChunks, try_chunk
-from tracegen.swarm.trial import IN_MEMORY, Outcome
+from tracegen.swarm.trial import Outcome
 
 SAME_EVERYWHERE: Final = ("impl", "tracegen", "checker")
 """The packages that determine a seed's outcome; their versions must match."""
@@ -54,8 +55,7 @@ def _try_there(cluster: DaskCluster, chunks: Iterable[Chunk]) -> Iterator[list[O
 
 def try_packed(chunk: Chunk) -> list[tuple[Outcome, Packed]]:
     """Runs on a worker's machine: try the seeds, and pack the runs to keep."""
-    room = IN_MEMORY if IN_MEMORY.is_dir() else None
-    with tempfile.TemporaryDirectory(prefix="amberio-kept-", dir=room) as keep:
+    with tempfile.TemporaryDirectory(prefix="amberio-kept-", dir=IN_MEMORY) as keep:
         outcomes = try_chunk(replace(chunk, keep=Path(keep)))
         return [
             (msgspec.structs.replace(outcome, kept=""), _pack(Path(outcome.kept)) if outcome.kept else b"")

@@ -24,7 +24,7 @@ class Outcome(msgspec.Struct, frozen=True):
 
 def incidents_command(
     names: Annotated[list[str] | None, typer.Argument(metavar="[INCIDENT...]", help="Which; all by default.")] = None,
-    seeds: Annotated[str, typer.Option(help="Which runs of each: 7, or 1..100.")] = "1..2",
+    seeds: Annotated[str | None, typer.Option(help="Which runs of each: 7, or 1..100.", show_default="a few")] = None,
     mutant: Annotated[
         str | None, typer.Option(help="Break the server with this mutant first; then something must be found.")
     ] = None,
@@ -42,10 +42,12 @@ def incidents_command(
     mutants, outcomes = [] if mutant is None else [mutant], list[Outcome]()
     try:
         catalogue.changes_of(mutants)
-        if unknown := [name for name in names or () if name not in incident_names()]:
-            raise HarnessError(f"no incident is called {unknown[0]!r}; there are: {', '.join(incident_names())}")
-        for name in names or incident_names():
-            outcomes.append(outcome := call_with(mutants, try_incident, name, parse_seeds(seeds)))
+        usual = usual_seeds()
+        if unknown := [name for name in names or () if name not in usual]:
+            raise HarnessError(f"no incident is called {unknown[0]!r}; there are: {', '.join(usual)}")
+        for name in names or usual:
+            chosen = parse_seeds(seeds) if seeds else usual[name]
+            outcomes.append(outcome := call_with(mutants, try_incident, name, chosen))
             if not as_json:
                 echo("\n  ".join((f"{name}: {'BROKEN' if outcome.found else 'held'}", outcome.promise, *outcome.found)))
     except HarnessError as error:
@@ -59,11 +61,11 @@ def incidents_command(
     raise typer.Exit(0 if bool(broken) == bool(mutants) else 1)
 
 
-def incident_names() -> list[str]:
-    """All incidents."""
+def usual_seeds() -> dict[str, range]:
+    """All incidents, each with the seeds that it gets by default."""
     from tracegen.backend.sim.incidents.run import INCIDENTS  # imports the server
 
-    return list(INCIDENTS)
+    return {name: incident.seeds for name, incident in INCIDENTS.items()}
 
 
 def try_incident(name: str, seeds: Sequence[int]) -> Outcome:

@@ -17,13 +17,12 @@ import msgspec
 from tracegen.backend.sim.session import simulate
 from tracegen.errors import HarnessError
 from tracegen.nemesis.inject import Injection
-from tracegen.places import RunPlaces
+from tracegen.places import IN_MEMORY, RunPlaces
 from tracegen.scenario import Scenario
 from tracegen.swarm.corners import scenario_of
 from tracegen.systems.amberio.watch.findings import By, look
 from tracegen.systems.amberio.watch.reached import Reached
 
-IN_MEMORY: Final = Path("/dev/shm")
 TEXTS_MAX: Final = 20
 
 
@@ -63,7 +62,7 @@ def try_seed(
     The run directory is moved to `keep`/<seed> if there are findings, or if the run is wanted and adequate.
     """
     began_s = time.monotonic()
-    with tempfile.TemporaryDirectory(prefix="amberio-sim-", dir=IN_MEMORY if IN_MEMORY.is_dir() else None) as room:
+    with tempfile.TemporaryDirectory(prefix="amberio-sim-", dir=IN_MEMORY) as room:
         places = RunPlaces(Path(room) / str(seed))
         outcome = _look_at(seed, scenario, mutants, places)
         kept = ""

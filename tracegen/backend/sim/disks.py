@@ -24,6 +24,7 @@ class SimDisks:
         self._all = tuple(disks.values())
         self._below = tuple((f"{directory}/", disk) for directory, disk in disks.items())
         self._bad = draw.choice(self._all)
+        self._mortal = draw.choice(((self._bad,), (self._bad,), self._all))
 
     def at(self, directory: Path) -> SimDisk:
         """The disk of a data directory."""
@@ -40,8 +41,8 @@ class SimDisks:
         return sum(disk.cut_power() for disk in self._all)
 
     def empty(self) -> int:
-        """Replace all disks by empty ones. Returns the number of files lost."""
-        return sum(disk.empty() for disk in self._all)
+        """Replace the bad disk by an empty one, or in a third of the runs all. Returns the number of files lost."""
+        return sum(disk.empty() for disk in self._mortal)
 
     @property
     def is_replaced(self) -> bool:

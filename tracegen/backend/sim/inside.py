@@ -18,6 +18,7 @@ from impl.errors import InternalError
 from impl.model import UPLOAD_PARTS_START, Register, replicated
 from impl.node.life.running import Running
 from impl.node.replica.grants import Grants
+from impl.node.upkeep.recoverer import Recoverer
 from impl.storage.digests import counted
 from impl.storage.disks import Disks
 from impl.storage.engine import Engine, RottenRows
@@ -194,6 +195,8 @@ class Inside:
         grants = cast(MethodType, node._coordinator._naming.recalled).__self__
         held["changes of leased paths"] = len(cast(Grants, grants)._changes)
         held["recalls of memory"] = node._uploads._write_room._is_recalling + node._uploads._read_room._is_recalling
+        recoverers = (each for each in self.running.collectors if isinstance(each, Recoverer))
+        held["registers to recover"] = sum(len(each._lost) for each in recoverers)
         if (tiering := self.running.tiering) is not None:
             held["fetches from the archive"] = len(tiering._fetcher._fetching)
             held["places in the queue for the archive"] = cast(RemoteArchive, tiering._archive)._requests.waiting

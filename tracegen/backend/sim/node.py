@@ -15,8 +15,10 @@ import structlog
 from impl.access.auth import Verifier
 from impl.access.credentials import KeyRing
 from impl.access.iam.directory import Directory
+from impl.access.settings import MonitoringSettings
 from impl.api.archive import ArchiveApi
 from impl.api.encryption.service import Encryption
+from impl.api.guard import Guard
 from impl.api.http.exchange import Answer, Operation, Request, answer_to
 from impl.api.http.routes import HotRoutes, Route
 from impl.api.iam.api import IamApi
@@ -24,6 +26,7 @@ from impl.api.iceberg.catalog.files import Objects
 from impl.api.native import NativeApi
 from impl.api.s3.api import S3Api
 from impl.api.s3.jobs.courier import Courier
+from impl.archive.bucket import Bucket
 from impl.archive.face import Archive
 from impl.archive.remote import RemoteArchive
 from impl.archive.retries import Limits as ArchiveLimits
@@ -121,6 +124,10 @@ class SimNode:
         """With one, the node runs the jobs that carry out the rules of buckets."""
         self.log_tier: OpenLogTier | None = None
         """Opens its log tier, if its settings have one."""
+        self.directory: Callable[[str, bool], Bucket] | None = None
+        """With one, its archive is that instead of the simulated S3. It gets the node's name and `was_there`."""
+        self.is_guarded = False
+        """Do native writes look up their bucket, as on a real node? Faults then fail many before they take a step."""
         self.later_bodies = settings.bodies
         """The section `bodies` from its second start on."""
         self.on_removed: Callable[[str], None] = lambda file: None
@@ -197,7 +204,9 @@ class SimNode:
             encryption=encryption,
         )
         of_archive = ArchiveApi(running.node, running.tiering).routes() if running.tiering is not None else ()
-        now.all_routes = (*now.api.routes(), *of_archive, *s3.routes())
+        guard = Guard(running.node, verifier, self.clock, self._settings.native, MonitoringSettings(), s3.bucket_guard)
+        native = guard.guarded(now.api.routes()) if self.is_guarded else now.api.routes()
+        now.all_routes = (*native, *of_archive, *s3.routes())
         lakehouse = Lakehouse(
             Objects(now.api.writers, encryption, s3.bucket_guard, self._random), verifier, self._settings
         )
@@ -301,7 +310,8 @@ class SimNode:
         assert self._bucket is not None, f"{self.name} asks for an archive that the scenario does not have"
         if not was_there and (self.disk.is_replaced or self._settings.node(self.name).is_added):
             self.violations[f"{self.name} came later, and would take an unmounted directory for a new archive"] = None
-        return RemoteArchive(self._bucket.access(self.name), self._archive_limits, self.clock, self._random)
+        bucket = self.directory(self.name, was_there) if self.directory else self._bucket.access(self.name)
+        return RemoteArchive(bucket, self._archive_limits, self.clock, self._random)
 
     async def _stop(self, now: _Incarnation, running: Running) -> None:
         """Does what `impl/server/main.py` does on SIGTERM, in the node's own context."""

@@ -47,7 +47,6 @@ STORE: Final = "the store"
 STORE_SEEDS: Final = range(1, 121, 6)
 """Its runs are short, so an attempt has all seeds up to the next of these."""
 INCIDENT: Final = "the incident "
-INCIDENT_SEEDS: Final = (1, 2)
 ON_REAL_NODES: Final = (
     *("archive-in-a-directory", "archive-large-objects", "archive-lost-answers", "archive-refuses-keys"),
     "archive-taken-over",
@@ -94,7 +93,7 @@ def all_attempts() -> list[Attempt]:
     return [
         *(Attempt(seed) for seed in SEEDS),
         *(Attempt(seed, STORE) for seed in STORE_SEEDS),
-        *(Attempt(seed, INCIDENT + name) for seed in INCIDENT_SEEDS for name in incidents_command.incident_names()),
+        *(Attempt(seed, INCIDENT + name) for name, seeds in incidents_command.usual_seeds().items() for seed in seeds),
         *scenario_attempts(),
         *(Attempt(seed, LOG_TIER) for seed in LOG_TIER_SEEDS),
         *(Attempt(1, name) for name in (*_CRASHED, ROT)),

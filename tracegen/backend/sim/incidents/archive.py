@@ -30,7 +30,6 @@ async def key_is_refused(site: Site) -> None:
     expect("what is set aside", await _set_aside(site), ["a"])
     site.archive.faults.refuse = False
     site.archive.refused_keys.clear()
-    await _until_shipped(site)
 
 
 async def key_is_too_long(site: Site) -> None:
@@ -40,7 +39,7 @@ async def key_is_too_long(site: Site) -> None:
     await site.must(400, "PUT", f"{longest}x", b"refused")
     await site.must(404, "DELETE", f"{longest}x")
     await site.put(longest)
-    await _until_shipped(site)
+    await site.must(404, "POST", f"{STATE}/blobs/{longest}x")
 
 
 async def unshipped_body_is_lost(site: Site) -> None:
@@ -50,9 +49,8 @@ async def unshipped_body_is_lost(site: Site) -> None:
     site.lose_body("a")
     site.archive.faults.outage = None
     await until("nothing waits", lambda: not site.metric("unshipped"))
-    expect("what is set aside, and archived", (await _set_aside(site), [*_archived(site)]), (["a"], ["b"]))
+    expect("what is set aside, and archived", (await _set_aside(site), [*site.archived()]), (["a"], ["b"]))
     await site.put("a")
-    await _until_shipped(site)
 
 
 async def evicted_body_rots(site: Site) -> None:
@@ -64,14 +62,17 @@ async def evicted_body_rots(site: Site) -> None:
     site.archive.faults.outage = "refuses"
     await site.must(503, "GET", "b")
     site.archive.faults.outage = None
+    await site.stop("n2", "n3")
+    await site.must(503, "GET", "only-promised")
+    await site.start("n2", "n3")
+    expect("the objects that the ledger calls short", (await site.durability("n1")).short, 0)
     await site.delete("a")
-    await _until_shipped(site)
 
 
 async def archived_body_is_lost(site: Site) -> None:
     """A new disk takes from the archive what no other node has any more."""
     await site.put("a")
-    await _until_shipped(site)
+    await site.until_shipped()
     await site.stop("n3")
     await site.cluster.lose_disk("n3")
     site.lose_body("a")
@@ -93,7 +94,6 @@ async def imports_are_restored(site: Site) -> None:
     site.archive.faults.outage = "refuses"
     await site.read(*OLD)
     site.archive.faults.outage = None
-    await _until_shipped(site)
 
 
 async def import_is_replaced(site: Site) -> None:
@@ -105,7 +105,6 @@ async def import_is_replaced(site: Site) -> None:
     for path in ("old/small", "old/large"):
         await site.must(500, "GET", path)
         await site.put(path)
-    await _until_shipped(site)
 
 
 async def stopped_while_it_hangs(site: Site) -> None:
@@ -122,7 +121,6 @@ async def stopped_while_it_hangs(site: Site) -> None:
     expect("the requests that succeeded", [each for each in await asking if each.status in (200, 201)], [])
     site.archive.faults.outage = None
     await site.start(*site.cluster.nodes)
-    await _until_shipped(site)
 
 
 async def archive_asks_for_time(site: Site) -> None:
@@ -134,17 +132,54 @@ async def archive_asks_for_time(site: Site) -> None:
     expect("whether it was asked more than once, and probed", site.archive.done["throttle"] > 2, False)
     site.archive.faults = Faults(fail=0.6, only=frozenset({"upload_part", "put_object"}))
     await site.put("b", "c", size_bytes=3 * LARGE)
-    await _until_shipped(site)
+    await site.until_shipped()
     site.archive.faults = Faults()
 
 
-def _archived(site: Site) -> dict[str, bytes]:
-    return {key.removeprefix(KEY_PREFIX): body for key, (_, body) in site.archive.objects().items()}
+async def directory_is_unmounted(site: Site) -> None:
+    """Nothing is written to an archive's directory that was used and is now empty, not after a restart either."""
+    assert site.directory is not None
+    root, elsewhere = site.directory.root, site.directory.root.with_name("unmounted")
+    await site.put("a")
+    await asyncio.sleep(1)
+    await asyncio.gather(*map(site.cluster.kill, site.cluster.nodes))
+    root.rename(elsewhere)
+    root.mkdir()
+    await site.start(*site.cluster.nodes)
+    await site.put("b")
+    await asyncio.sleep(A_WHILE_S)
+    expect("what is at the mount point, and who finds it up", ([*root.iterdir()], site.metric("archive_up")), ([], 0))
+    elsewhere.replace(root)
+    await until("all find it up", lambda: site.metric("archive_up") == 3)
 
 
-async def _until_shipped(site: Site) -> None:
-    there = {path: body for path, body in site.bodies.items() if body is not None}
-    await until("the archive has every object, and no other", lambda: _archived(site) == there)
+async def dropped_head_is_replaced(site: Site) -> None:
+    """That an operator has dropped one generation says nothing of the next, whatever a stale replica reports."""
+    site.archive.refused_keys.add(f"{KEY_PREFIX}a")
+    await site.put("a")
+    await until("all have set it aside", lambda: site.metric("set_aside") == 3)
+    await site.must(200, "POST", f"{STATE}/drop/a")
+    await asyncio.sleep(1)
+    site.archive.refused_keys.clear()
+    site.archive.faults.outage = "refuses"
+    await site.stop("n3")
+    await site.put("a")
+    await site.stop("n1", "n2")
+    await site.cluster.lose_disk("n1")
+    await site.start("n1", "n2", "n3")
+    expect("what the new disk has set aside", site.metric("set_aside", "n1"), 0)
+    site.archive.faults.outage = None
+
+
+async def import_meets_an_outage(site: Site) -> None:
+    """While an import waits for the archive, a path that may be there is not called missing. Buckets can be made."""
+    site.bodies |= OLD
+    site.archive.faults.outage = "refuses"
+    await site.must(503, "GET", "unknown")
+    await site.must(200, "PUT", "/new")
+    await site.change("limit 1000000")
+    site.archive.faults.outage = None
+    await asyncio.sleep(A_WHILE_S)
 
 
 async def _set_aside(site: Site) -> list[str]:
@@ -166,5 +201,8 @@ INCIDENTS: Final = {
     "imports-are-restored": Incident(imports_are_restored, THREE, IMPORTING, EXISTING),
     "import-is-replaced": Incident(import_is_replaced, THREE, IMPORTING, EXISTING),
     "stopped-while-it-hangs": Incident(stopped_while_it_hangs, THREE, replace(IMPORTING, request_life_s=900), EXISTING),
+    "directory-is-unmounted": Incident(directory_is_unmounted, THREE, replace(BACK, kind="directory")),
+    "dropped-head-is-replaced": Incident(dropped_head_is_replaced, replace(THREE, heal_every_s=0), BACK),
+    "import-meets-an-outage": Incident(import_meets_an_outage, THREE, IMPORTING, EXISTING),
     "archive-asks-for-time": Incident(archive_asks_for_time, ClusterShape(1, 1, 1, slots=2), BACK),
 }

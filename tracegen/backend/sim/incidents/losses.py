@@ -4,6 +4,7 @@ import asyncio
 from dataclasses import replace
 from typing import Final
 
+from tracegen.archive.shape import ArchiveShape
 from tracegen.backend.sim.incidents.site import A_WHILE_S, Incident, Site, expect, until
 from tracegen.scenario import ClusterShape
 from tracegen.systems.amberio.workload.native import BLOBS
@@ -26,18 +27,21 @@ async def only_row_rots(site: Site) -> None:
     totals = await site.durability(node)
     expect("what the ledger calls lost", {each.path for each in totals.examples}, {"rewritten", "deleted"})
     await site.put("rewritten", at=node)
+    if site.cluster.archive is not None:  # or it counts as never written, and stays in the archive
+        await site.put("deleted")
     await site.delete("deleted", at=node)
 
 
 async def rot_after_the_factor_rose(site: Site) -> None:
-    """Once there is a second copy, a list fails rather than leave out a rotten row."""
-    await site.put("a", "b")
-    await site.change("factor 2; settle")
+    """Once there are more copies, a list fails rather than leave out a rotten row."""
+    await site.change("factor 3; settle")
+    await site.stop("n3")
+    await site.put("a")
     await site.stop("n2")
     site.cluster.rot_paths("n1", "a")
+    await site.start("n3")
     await site.must(503, "GET", BLOBS)
     await site.start("n2")
-    expect("the list", await site.listed(), ["a", "b"])
 
 
 async def only_database_is_damaged(site: Site) -> None:
@@ -79,6 +83,20 @@ async def last_copy_is_away(site: Site) -> None:
     await until("all nodes have their share again", lambda: len(site.holders("a")) == 3)
 
 
+async def rack_is_lost_after_a_write(site: Site) -> None:
+    """A coded write that one node has missed survives the loss of any rack, if a whole stripe would."""
+    for missing, rack in (("n1", ("n2", "n5")), ("n5", ("n3", "n6"))):
+        await site.stop(missing)
+        await site.put("a")
+        await site.stop(*rack)
+        await site.start(missing)
+        await site.read("a")
+        await site.start(*rack)
+    await site.put("a")
+    survives = (await site.durability("n1")).slots[0]
+    expect("the nodes and racks that may be lost", (survives.nodes, survives.racks), (2, 1))
+
+
 async def mended_by_hand(site: Site) -> None:
     """Without healing, the ledger counts what is missing, says when it cannot, and mends only when it is asked to."""
     await site.put("a", "b")
@@ -114,13 +132,17 @@ CODED: Final = replace(THREE, code="rs 2+1")
 ONE: Final = replace(THREE, nodes=1, factor=1, min_write_replicas=1)
 INCIDENTS: Final = {
     "only-row-rots": Incident(only_row_rots, ONE),
+    "only-row-of-an-archived-object-rots": Incident(only_row_rots, ONE, ArchiveShape("s3", "write_back")),
     "only-row-of-a-stripe-rots": Incident(only_row_rots, replace(CODED, factor=1, min_write_replicas=1)),
-    "rot-after-the-factor-rose": Incident(rot_after_the_factor_rose, replace(ONE, nodes=2)),
+    "rot-after-the-factor-rose": Incident(rot_after_the_factor_rose, replace(ONE, nodes=3)),
     "only-database-is-damaged": Incident(only_database_is_damaged, ONE),
     "body-is-lost": Incident(body_is_lost, THREE),
     "stripe-is-lost": Incident(body_is_lost, CODED),
     "last-copy-is-away": Incident(last_copy_is_away, THREE),
     "last-shard-is-away": Incident(last_copy_is_away, CODED),
+    "rack-is-lost-after-a-write": Incident(
+        rack_is_lost_after_a_write, replace(THREE, nodes=6, racks=3, code="rs 4+2", heal_every_s=0)
+    ),
     "copy-mended-by-hand": Incident(mended_by_hand, replace(THREE, heal_every_s=0)),
     "shard-mended-by-hand": Incident(mended_by_hand, replace(CODED, heal_every_s=0)),
     "stripes-are-watched": Incident(stripes_are_watched, CODED),

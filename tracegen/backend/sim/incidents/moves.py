@@ -4,8 +4,10 @@ import asyncio
 from dataclasses import replace
 from typing import Final
 
+from impl.cluster import epochs
 from impl.node.moving import register
-from tracegen.backend.sim.incidents.site import A_WHILE_S, Incident, Site, expect, until
+from tracegen.backend.sim.incidents.site import A_WHILE_S, AT_ONCE_S, Incident, Site, expect, until
+from tracegen.backend.sim.inside import Inside
 from tracegen.scenario import ClusterShape
 
 PATHS: Final = tuple(f"object-{number}" for number in range(8))
@@ -17,7 +19,7 @@ async def lost_body_stops_a_move(site: Site) -> None:
     site.lose_body("lost")
     await site.change("replace n3 n4")
     await site.must_wait("paths are not copied, such as lost")
-    expect("what the receiver lacks", set(PATHS) - site.rows("n4"), set())
+    expect("what the receiver lacks", set(PATHS) - site.rows("n4").keys(), set())
     await site.delete("lost")
     await site.change("settle; find copies")
 
@@ -40,6 +42,8 @@ async def move_is_paused(site: Site) -> None:
         return sum("n4" in site.holders(path) for path in PATHS)
 
     await site.put(*PATHS)
+    await site.put("deleted", size_bytes=1)
+    await site.delete("deleted")
     await site.change("limit 50000; replace n3 n4")
     await until("a part is copied", copied)
     await site.change("pause; sleep 0.5")
@@ -49,8 +53,10 @@ async def move_is_paused(site: Site) -> None:
     await site.change("resume")
     await site.stop("n2", "n3")
     await site.must_wait("too few nodes say what they hold")
+    await site.must(503, "GET", "deleted", at="n4")  # leaves a promise there, above the tombstone's ballot
     await site.start("n2")
     await site.change("limit 100000000; settle; find copies")
+    expect("the generation of the tombstone on n4", site.rows("n4").get("deleted"), 2)
 
 
 async def leaving_holder_is_down(site: Site) -> None:
@@ -95,7 +101,31 @@ async def row_rots_that_has_moved(site: Site) -> None:
     moved = {path for path in PATHS if "n3" not in site.running("n1").node.locate(path)[1].nodes}
     site.cluster.rot_paths("n3", *sorted(moved))
     await site.start("n3")
-    await until("n3 has dropped what has moved", lambda: moved and not moved & site.rows("n3"))
+    await until("n3 has dropped what has moved", lambda: moved and not moved & site.rows("n3").keys())
+
+
+async def only_disk_is_lost_as_a_move_ends(site: Site) -> None:
+    """With a factor of 1, a receiver that may have served alone does not recover from its source. It takes a backup."""
+
+    def is_finishing() -> bool:
+        found = Inside(site.running("n1")).cached(register.PATH)
+        return bool(found and found.head and found.head.body and not epochs.decode(found.head.body).move)
+
+    nodes = site.cluster.nodes
+    await site.put("a")
+    await site.change("replace n1 n2")
+    await until("the move has begun", lambda: all(site.running(node).node.membership().move for node in nodes))
+    await asyncio.gather(*map(site.cluster.copy_disk, nodes))
+    site.cluster.wire("n2", "n1").delay(0.02, 0, "")
+    await until("n1 has accepted the end of the move", is_finishing, AT_ONCE_S)
+    await asyncio.gather(*map(site.cluster.kill, nodes))
+    await site.cluster.lose_disk("n2")
+    await asyncio.gather(*map(site.cluster.start_node, nodes))
+    await asyncio.sleep(A_WHILE_S)
+    await site.must(503, "GET", "a", at="n2")
+    await site.restore_all()
+    await site.change("settle")
+    await site.stop("n1")
 
 
 WITH_A_SPARE: Final = ClusterShape(nodes=4, spares=1, slots=4, parts_grace_s=2.0)
@@ -109,5 +139,8 @@ INCIDENTS: Final = {
     "leaving-holder-is-down": Incident(leaving_holder_is_down, replace(UNHEALED, spares=0, code="rs 2+1")),
     "disk-fails-before-a-move": Incident(disk_fails_before_a_move, TWO_DISKS),
     "node-with-a-failed-disk-is-replaced": Incident(node_with_a_failed_disk_is_replaced, TWO_DISKS),
+    "only-disk-is-lost-as-a-move-ends": Incident(
+        only_disk_is_lost_as_a_move_ends, ClusterShape(2, 1, 1, slots=1, spares=1)
+    ),
     "row-rots-that-has-moved": Incident(row_rots_that_has_moved, WITH_A_SPARE),
 }

@@ -4,25 +4,20 @@ import asyncio
 from typing import Final
 
 from impl.node.life.opening import accept_copies, initialise
-from tracegen.backend.sim.incidents.site import A_WHILE_S, Incident, Site, expect, until
+from tracegen.backend.sim.incidents.site import A_WHILE_S, Incident, Site, expect
 from tracegen.scenario import ClusterShape
 
 
 async def cluster_is_restored(site: Site) -> None:
     """With --restored on all nodes, a cluster has all from before the first copy, and nothing after the last."""
-    nodes = site.cluster.nodes
     await site.put("before", "overwritten")
-    for node in nodes:
+    for node in site.cluster.nodes:
         await site.cluster.copy_disk(node)
         await site.put("between")
         await asyncio.sleep(2)
     then = dict(site.bodies)
     await site.put("after", "overwritten")
-    await site.stop(*nodes)
-    for node in nodes:
-        site.cluster.numbered_disks(node)[1].put_back()
-        expect(f"the refusal of --restored on {node}", site.cluster.sim_node(node).command(accept_copies), "")
-    await site.start(*nodes)
+    await site.restore_all()
     site.bodies = then | {"after": None}
     await site.put("between")
 
@@ -88,16 +83,15 @@ async def answer_is_lost_with_the_power(site: Site) -> None:
     await site.must(409, "PUT", "a", b"another", x_amberio_write_id="w")
 
 
-async def clock_is_wrong(site: Site) -> None:
-    """A node whose clock is far off tells clients to use another one, until it is set right."""
-
-    def unready() -> list[str]:
-        return [node for node in site.cluster.nodes if site.running(node).node.not_ready()]
-
-    site.cluster.set_skew_ms("n2", 3_600_000)
-    await until("only n2 is not ready", lambda: unready() == ["n2"])
-    site.cluster.set_skew_ms("n2", 0)
-    await until("all are ready", lambda: not unready())
+async def ballots_have_run_ahead(site: Site) -> None:
+    """A node that is no replica can write where the ballots are far above its own, as they are after a lost disk."""
+    replicas = site.running("n1").node.locate("a")[1].nodes
+    await site.put("a")
+    await site.stop(replicas[0])
+    await site.cluster.lose_disk(replicas[0])
+    await site.start(replicas[0])
+    await site.put("a", at=replicas[0])
+    await site.put("a", at=next(node for node in site.cluster.nodes if node not in replicas))
 
 
 async def _empty_all(site: Site) -> None:
@@ -115,5 +109,5 @@ INCIDENTS: Final = {
     "empty-node-is-alone": Incident(empty_nodes_meet, ClusterShape(1, 1, 1, slots=4)),
     "stranger-is-emptied": Incident(stranger_is_emptied, ClusterShape(4, slots=4, spares=1)),
     "answer-is-lost-with-the-power": Incident(answer_is_lost_with_the_power, THREE),
-    "clock-is-wrong": Incident(clock_is_wrong, THREE),
+    "ballots-have-run-ahead": Incident(ballots_have_run_ahead, ClusterShape(4, slots=1)),
 }

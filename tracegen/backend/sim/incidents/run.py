@@ -6,14 +6,19 @@ from pathlib import Path
 from typing import Final
 
 from tracegen.backend.sim.cluster import SimCluster
-from tracegen.backend.sim.incidents import archive, losses, moves, restores
+from tracegen.backend.sim.incidents import archive, clocks, losses, mixed, moves, restores
+from tracegen.backend.sim.incidents.directory import Directory
 from tracegen.backend.sim.incidents.site import Broken, Incident, Site, expect
 from tracegen.backend.sim.loop import SimLoop, Stuck, no_collection
 from tracegen.backend.sim.small_limits import changed_limits, short_scans, small_limits
 from tracegen.errors import HarnessError
-from tracegen.places import RunPlaces
+from tracegen.places import IN_MEMORY, RunPlaces
 
-INCIDENTS: Final[Mapping[str, Incident]] = losses.INCIDENTS | moves.INCIDENTS | restores.INCIDENTS | archive.INCIDENTS
+INCIDENTS: Final[Mapping[str, Incident]] = {
+    name: incident
+    for subject in (losses, moves, restores, clocks, archive, mixed)
+    for name, incident in subject.INCIDENTS.items()
+}
 SIMULATED_S_MAX: Final = 600.0
 
 
@@ -21,21 +26,35 @@ def simulate(name: str, seed: int) -> list[str]:
     """One line for each finding. The seed draws timings, the nodes that are asked, and small limits if it is even."""
     incident, loop = INCIDENTS[name], SimLoop(SIMULATED_S_MAX)
     limits = [] if seed % 2 else small_limits(seed) + short_scans(seed)
-    with tempfile.TemporaryDirectory(prefix="amberio-incident-") as room, no_collection(), changed_limits(limits):
+    with (
+        tempfile.TemporaryDirectory(prefix="amberio-incident-", dir=IN_MEMORY) as room,
+        no_collection(),
+        changed_limits(limits),
+    ):
         places = RunPlaces(Path(room))
         cluster = SimCluster(incident.shape, places, loop, str(seed), archive=incident.archive, trace=False)
+        directory = Directory(places.archive, loop, seed) if incident.archive.kind == "directory" else None
+        for node in map(cluster.sim_node, cluster.nodes):
+            node.is_guarded, node.directory = True, directory.access if directory else None
         try:
-            return loop.run_until_complete(_follow(incident, Site(cluster, seed)))
+            return loop.run_until_complete(_follow(incident, Site(cluster, directory, f"{name}/{seed}")))
         except (Broken, HarnessError, Stuck) as error:
             return [str(error), *loop.errors]
         finally:
+            if directory is not None:
+                directory.close()
             cluster.close()
             loop.let_go()
 
 
 async def _follow(incident: Incident, site: Site) -> list[str]:
+    if site.directory is not None:
+        await site.directory.hold(incident.existing)
     await site.cluster.start(incident.existing)
     await incident.script(site)
+    if incident.archive.is_there:
+        await site.until_shipped()
     await site.read(*site.bodies)
     expect("the list", await site.listed(), sorted(path for path, body in site.bodies.items() if body is not None))
+    expect("the slots without a quorum", site.metric("slots_without_quorum"), 0)
     return [*site.cluster.operators.problems, *await site.cluster.stop()]

@@ -9,14 +9,17 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
+from impl.archive.face import Archived
 from impl.model import INLINE_BODY_BYTES_MAX
+from impl.node.life.opening import accept_copies
 from impl.node.life.running import Running
 from impl.node.moving.ledger import Durability
 from tracegen.archive.face import Existing
-from tracegen.archive.shape import NO_ARCHIVE, ArchiveShape
+from tracegen.archive.shape import KEY_PREFIX, NO_ARCHIVE, ArchiveShape
 from tracegen.backend.face import Answer
 from tracegen.backend.sim.archive import SimBucket
 from tracegen.backend.sim.cluster import SimCluster
+from tracegen.backend.sim.incidents.directory import Directory
 from tracegen.backend.sim.inside import Inside
 from tracegen.errors import HarnessError, Lost, NotSent
 from tracegen.scenario import ClusterShape
@@ -29,6 +32,7 @@ PATIENCE_S: Final = 90.0
 A_WHILE_S: Final = 8.0
 """Several passes of every background task: long enough for what must not happen."""
 LOOK_S: Final = 0.25
+AT_ONCE_S: Final = 0.002
 BROKEN: Final = Answer(0, {}, b"")
 """Stands for a connection that was refused, or broke."""
 
@@ -45,30 +49,31 @@ def expect(what: str, found: object, promised: object) -> None:
         raise Broken(f"{what}: {found!r:.300}, and not {promised!r:.300}")
 
 
-async def until(what: str, holds: Callable[[], object]) -> None:
+async def until(what: str, holds: Callable[[], object], every_s: float = LOOK_S) -> None:
     """Raises Broken unless this comes true in time."""
-    for _ in range(int(PATIENCE_S / LOOK_S)):
+    for _ in range(int(PATIENCE_S / every_s)):
         if holds():
             return
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(every_s)
     raise Broken(f"it takes more than {PATIENCE_S:g} s until {what}")
 
 
 class Site:
     """Its methods raise Broken. `bodies` has what each path must hold by now; None if it is deleted."""
 
-    def __init__(self, cluster: SimCluster, seed: int) -> None:
+    def __init__(self, cluster: SimCluster, directory: Directory | None, seed: str) -> None:
         self.cluster = cluster
+        self.directory = directory
         self.bodies: dict[str, bytes | None] = {}
-        self._chance = random.Random(seed)
+        self.chance = random.Random(seed)
 
     # -- as a client
 
     async def ask(self, method: str, target: str, body: bytes = b"", *, at: str = "", **headers: str) -> Answer:
         """Ask this node, or any that is ready. A target that is only a path is that blob of the native API."""
-        await until("a node is ready", lambda: at or self._ready())
+        await until("a node is ready", lambda: at or self.ready())
         named = [(name.replace("_", "-"), value) for name, value in headers.items()]
-        with closing(self.cluster.connection(at or self._chance.choice(self._ready()))) as connection:
+        with closing(self.cluster.connection(at or self.chance.choice(self.ready()))) as connection:
             try:
                 return await connection.request(
                     method, target if target.startswith("/") else f"{BLOBS}/{target}", named, body, PATIENCE_S
@@ -76,20 +81,24 @@ class Site:
             except (Lost, NotSent):
                 return BROKEN
 
-    async def must(self, status: int, method: str, target: str, body: bytes = b"", **headers: str) -> Answer:
-        """The answer must have this status, if need be after some that say to try again."""
+    async def must(
+        self, status: int | tuple[int, ...], method: str, target: str, body: bytes = b"", /, **headers: str
+    ) -> Answer:
+        """Like `ask`. The answer must have such a status, if need be after some that say to try again."""
+        wanted = status if isinstance(status, tuple) else (status,)
         for _ in range(int(A_WHILE_S / LOOK_S)):
             answer = await self.ask(method, target, body, **headers)
-            if answer.status == status or answer.status != 503:
+            if answer.status in wanted:
+                return answer
+            if answer.status not in (503, BROKEN.status):
                 break
             await asyncio.sleep(LOOK_S)
-        expect(f"{method} {target:.100} ({answer.body[:200]!r})", answer.status, status)
-        return answer
+        raise Broken(f"{method} {target:.100} is answered with {answer.status} {answer.body[:300]!r}, and not {status}")
 
     async def put(self, *paths: str, size_bytes: int = LARGE, at: str = "") -> None:
         """Write new bytes to each path, and leave all replicas the time to take them."""
         for path in paths:
-            self.bodies[path] = body = self._chance.randbytes(size_bytes)
+            self.bodies[path] = body = self.chance.randbytes(size_bytes)
             await self.must(201, "PUT", path, body, at=at)
         await asyncio.sleep(LOOK_S)
 
@@ -119,15 +128,28 @@ class Site:
 
     # -- as an operator
 
+    def ready(self) -> list[str]:
+        """The nodes that pass their health check."""
+        insides = ((node, self.cluster.sim_node(node).inside()) for node in self.cluster.nodes)
+        return [node for node, inside in insides if inside and inside.running.node.not_ready() is None]
+
     async def stop(self, *nodes: str) -> None:
         """Stop these nodes cleanly."""
         await asyncio.gather(*map(self.cluster.terminate, nodes))
 
-    async def start(self, *nodes: str) -> None:
-        """Start these nodes, and wait until they are ready and connected."""
+    async def start(self, *nodes: str, settle_s: float = 1.0) -> None:
+        """Start these nodes, and wait until they are ready, and then for their links."""
         await asyncio.gather(*map(self.cluster.start_node, nodes))
-        await until(f"{', '.join(nodes)} are ready", lambda: set(nodes) <= set(self._ready()))
-        await asyncio.sleep(1)
+        await until(f"{', '.join(nodes)} are ready", lambda: set(nodes) <= set(self.ready()), AT_ONCE_S)
+        await asyncio.sleep(settle_s)
+
+    async def restore_all(self) -> None:
+        """Start all nodes from the copies of their disks, with --restored."""
+        await self.stop(*self.cluster.nodes)
+        for node in self.cluster.nodes:
+            self.cluster.numbered_disks(node)[1].put_back()
+            expect(f"the refusal of --restored on {node}", self.cluster.sim_node(node).command(accept_copies), "")
+        await asyncio.gather(*map(self.cluster.start_node, self.cluster.nodes))
 
     async def must_not_start(self, node: str, reason: str) -> None:
         """The node must refuse to start, with these words."""
@@ -169,7 +191,7 @@ class Site:
 
     def metric(self, name: str, *nodes: str) -> float:
         """The sum of a metric on these nodes, or on all that are ready."""
-        collectors = (each for node in nodes or self._ready() for each in self.running(node).collectors)
+        collectors = (each for node in nodes or self.ready() for each in self.running(node).collectors)
         samples = (sample for each in collectors for family in each.collect() for sample in family.samples)
         return sum(sample.value for sample in samples if sample.name == f"amberio_{name}")
 
@@ -179,6 +201,15 @@ class Site:
     def archive(self) -> SimBucket:
         assert self.cluster.archive is not None, "this incident has no archive"
         return self.cluster.archive
+
+    def archived(self) -> dict[str, tuple[Archived, bytes]]:
+        """The objects in the archive, by path."""
+        return {key.removeprefix(KEY_PREFIX): each for key, each in (self.directory or self.archive).objects().items()}
+
+    async def until_shipped(self) -> None:
+        """The archive must come to hold every object, and no other."""
+        there = {path: body for path, body in self.bodies.items() if body is not None}
+        await until("all is archived", lambda: {path: body for path, (_, body) in self.archived().items()} == there)
 
     def running(self, node: str) -> Running:
         """The parts of a node that runs."""
@@ -196,7 +227,7 @@ class Site:
         """The disk that holds this path fails, on a node that has several. Writes make the node notice."""
         running = self.running(node)
         self.cluster.numbered_disks(node)[Inside(running).disk_of(running.node.locate(path)[0])].is_failing = True
-        await self.put(*(f"noticed-{number}" for number in range(12)), size_bytes=1, at=self._ready()[-1])
+        await self.put(*(f"noticed-{number}" for number in range(12)), size_bytes=1, at=self.ready()[-1])
         await until(f"{node} has given the disk up", lambda: "failed" in running.node.disks().values())
 
     async def mend_disks(self, node: str) -> None:
@@ -205,9 +236,9 @@ class Site:
         for disk in self.cluster.numbered_disks(node).values():
             disk.is_failing = False
 
-    def rows(self, node: str) -> set[str]:
-        """The paths that have a row on a node, intact or not."""
-        return {row.path for row in Inside(self.running(node)).rows}
+    def rows(self, node: str) -> dict[str, int]:
+        """The generation in each row of a node; 0 if the row has rotted."""
+        return {row.path: row.register.generation if row.register else 0 for row in Inside(self.running(node)).rows}
 
     def holders(self, path: str) -> list[str]:
         """A node for each copy or shard of a LARGE body."""
@@ -223,10 +254,6 @@ class Site:
         digest, disks = hashlib.sha256(self.bodies[path] or b"").hexdigest(), self.cluster.numbered_disks(node)
         return [(number, name) for number, disk in disks.items() for name, _ in disk.files(digest)]
 
-    def _ready(self) -> list[str]:
-        insides = ((node, self.cluster.sim_node(node).inside()) for node in self.cluster.nodes)
-        return [node for node, inside in insides if inside and inside.running.node.not_ready() is None]
-
 
 class Incident(NamedTuple):
     """A script, whose docstring is the promise, and the cluster that it begins with. `existing` is in the archive."""
@@ -235,3 +262,4 @@ class Incident(NamedTuple):
     shape: ClusterShape
     archive: ArchiveShape = NO_ARCHIVE
     existing: tuple[Existing, ...] = ()
+    seeds: range = range(1, 3)
