@@ -60,11 +60,12 @@ model: .venv/.ready  ## check every bounded model and refute every broken twin (
 mutants: .venv/.ready  ## show that the checker catches every deliberate bug, and never the honest node
 	$(BIN)/tracegen mutants --seeds 1..50
 
-sim: .venv/.ready  ## simulate 2,000 clusters with a mix of faults each, 200 whose members change, and 500 stores (35 minutes)
+sim: .venv/.ready  ## simulate 2,000 clusters with a mix of faults each, 200 whose members change, 500 stores, and incidents (40 minutes)
 	$(BIN)/tracegen sim --seeds 1..2000 --jobs $(JOBS)
 	$(BIN)/tracegen sim --seeds 1000000..1000199 --jobs $(JOBS)
 	$(BIN)/tracegen sim --seeds 2000000..2000199 --jobs $(JOBS)
 	$(BIN)/tracegen store --seeds 1..500
+	$(BIN)/tracegen incidents --seeds 1..20
 
 honest: .venv/.ready  ## the same with 10,000, of which none may accuse the honest server
 	$(BIN)/tracegen sim --seeds 1..10000 --jobs $(JOBS) --tlc-every 200

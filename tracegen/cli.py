@@ -162,7 +162,7 @@ def mutants(
         bool, typer.Option("--together", help="With sim: mutants share runs; faster for many, but may miss some.")
     ] = False,
     everywhere: Annotated[
-        bool, typer.Option("--everywhere", help="With sim: together, and also in every scenario and crash test.")
+        bool, typer.Option("--everywhere", help="With sim: together, and in all scenarios, incidents and crash tests.")
     ] = False,
     ranked: Annotated[
         Path | None, typer.Option(help="With sim: also count the runs needed with the seeds of `tracegen sim --rank`.")

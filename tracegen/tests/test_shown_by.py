@@ -145,6 +145,7 @@ SHOWN_BY: Final = {
     "move-quorum-of-the-target": "members-swapped",
     "move-stalls-on-a-bad-part": "members-with-unnamed-parts",
     "move-without-joint-quorums": "members-swapped",
+    "meet-only-for-whole-nodes": "one-of-two-disks-lost",
     "naming-without-archive": "evicted-while-away",
     "new-tombstone-inherits-age": "deleted-again",
     "next-head-stays-set-aside": "refusals-end",

@@ -180,7 +180,8 @@ class Tiering(Collector):
                 yield piece
         except (ArchiveChanged, NotInArchive, RangeNotSatisfiable) as error:
             now = await self.look_for(path)
-            if now is not None and now.is_imported:  # a 404 or 412 would be taken for the client's fault
+            if now is not None and now.is_imported:
+                # a client would take the archive's 404 or 412 for the answer to its own request
                 raise BadBytes(
                     f"{path!r} was replaced or deleted in the archive after its import ({error}); write it anew"
                 ) from error

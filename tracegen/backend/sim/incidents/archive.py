@@ -8,7 +8,7 @@ from impl.archive.face import KEY_BYTES_MAX
 from tracegen.archive.face import Existing
 from tracegen.archive.shape import KEY_PREFIX, ArchiveShape
 from tracegen.backend.sim.archive import Faults
-from tracegen.backend.sim.incidents.site import A_WHILE_S, LARGE, Incident, Site, expect, until
+from tracegen.backend.sim.incidents.site import A_WHILE_S, AT_ONCE_S, LARGE, Incident, Site, expect, until
 from tracegen.scenario import ClusterShape
 from tracegen.systems.amberio.workload.existing import STATE
 
@@ -153,22 +153,15 @@ async def directory_is_unmounted(site: Site) -> None:
     await until("all find it up", lambda: site.metric("archive_up") == 3)
 
 
-async def dropped_head_is_replaced(site: Site) -> None:
-    """That an operator has dropped one generation says nothing of the next, whatever a stale replica reports."""
+async def refusal_comes_late(site: Site) -> None:
+    """The refusal of one generation does not set the next one aside."""
     site.archive.refused_keys.add(f"{KEY_PREFIX}a")
+    way = site.archive.way("n1")
+    way.faults.slow_s = 0.3
     await site.put("a")
-    await until("all have set it aside", lambda: site.metric("set_aside") == 3)
-    await site.must(200, "POST", f"{STATE}/drop/a")
-    await asyncio.sleep(1)
+    await until("the archive has refused it", lambda: way.done["refuse"], AT_ONCE_S)
     site.archive.refused_keys.clear()
-    site.archive.faults.outage = "refuses"
-    await site.stop("n3")
-    await site.put("a")
-    await site.stop("n1", "n2")
-    await site.cluster.lose_disk("n1")
-    await site.start("n1", "n2", "n3")
-    expect("what the new disk has set aside", site.metric("set_aside", "n1"), 0)
-    site.archive.faults.outage = None
+    await site.put("a", size_bytes=1)
 
 
 async def import_meets_an_outage(site: Site) -> None:
@@ -187,6 +180,7 @@ async def _set_aside(site: Site) -> list[str]:
 
 
 THREE: Final = ClusterShape(slots=2, parts_grace_s=2.0)
+ONE: Final = ClusterShape(1, 1, 1, slots=2)
 BACK: Final = ArchiveShape("s3", "write_back", request_life_s=2.0)
 THROUGH: Final = replace(BACK, mode="write_through")
 IMPORTING: Final = replace(THROUGH, holds=len(OLD))
@@ -202,7 +196,7 @@ INCIDENTS: Final = {
     "import-is-replaced": Incident(import_is_replaced, THREE, IMPORTING, EXISTING),
     "stopped-while-it-hangs": Incident(stopped_while_it_hangs, THREE, replace(IMPORTING, request_life_s=900), EXISTING),
     "directory-is-unmounted": Incident(directory_is_unmounted, THREE, replace(BACK, kind="directory")),
-    "dropped-head-is-replaced": Incident(dropped_head_is_replaced, replace(THREE, heal_every_s=0), BACK),
+    "refusal-comes-late": Incident(refusal_comes_late, ONE, replace(BACK, settings={"refused_again_s": 3600})),
     "import-meets-an-outage": Incident(import_meets_an_outage, THREE, IMPORTING, EXISTING),
-    "archive-asks-for-time": Incident(archive_asks_for_time, ClusterShape(1, 1, 1, slots=2), BACK),
+    "archive-asks-for-time": Incident(archive_asks_for_time, ONE, BACK),
 }

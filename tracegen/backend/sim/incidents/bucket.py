@@ -3,40 +3,32 @@
 Each public coroutine draws its own arguments, and raises Broken if an answer differs from the model.
 """
 
-import asyncio
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from itertools import count
 from typing import Final
-from xml.etree import ElementTree
 
 from tracegen.backend.face import Answer
 from tracegen.backend.sim.incidents.site import LARGE, Site, expect
+from tracegen.backend.sim.incidents.version import (
+    CHECKSUM,
+    ENCRYPTION,
+    HEADERS,
+    NOT_ARCHIVED,
+    NULL,
+    PLAIN,
+    Reading,
+    Version,
+    checksum_of,
+    etag_of,
+    texts,
+)
 from tracegen.systems.amberio.drills.drill import xml
 from tracegen.systems.amberio.workload.shapes import header
 
 NAME: Final = "mixed"
 KEYS: Final = ("a", "a/b", "c")
 SIZES: Final = (0, 10, LARGE - 1, LARGE, LARGE, 2 * LARGE + 5000, 2 * LARGE + 5000)
-ENCRYPTION: Final = "x-amz-server-side-encryption"
-PLAIN: Final = {"content-type": "text/plain"}
-HEADERS: Final = (
-    PLAIN,
-    {"content-type": "text/html", "cache-control": "no-cache", "x-amz-meta-colour": "amber"},
-    {**PLAIN, "x-amz-meta-long": "x" * 1000, "x-amz-meta-longer": "y" * 1010},
-    {**PLAIN, ENCRYPTION: "AES256"},
-)
-NULL: Final = "null"
-
-
-@dataclass(frozen=True)
-class Version:
-    """Without a body, it is a delete marker."""
-
-    body: bytes | None
-    headers: Mapping[str, str] = field(default_factory=dict)
-    tag: str = ""
-    id: str = NULL
 
 
 @dataclass
@@ -67,7 +59,11 @@ class Bucket:
         key, headers = self._chance.choice(KEYS), self._chance.choice(HEADERS)
         known = [each.body or b"" for each in self.current().values() if ENCRYPTION not in headers]
         body = self._chance.choice([self._body(), *known[:1]])
-        self._add(key, Version(body, headers), await self._write(200, "PUT", key, body, headers))
+        await self._write(400, "PUT", key, body, {**headers, CHECKSUM: checksum_of(b"other")})
+        tag = self._chance.choice(("", "first"))
+        tagging = {"x-amz-tagging": f"tag={tag}"} if tag else {}
+        answer = await self._write(200, "PUT", key, body, {**headers, **tagging, CHECKSUM: checksum_of(body)})
+        self._add(key, Version(body, headers, tag, etag=etag_of(body), has_checksum=True), answer)
 
     async def put_natively(self) -> None:
         """The bucket's versioning holds for the native API, too."""
@@ -77,28 +73,48 @@ class Bucket:
         self._add(key, Version(body, PLAIN), await self._site.must(200, "HEAD", f"/{NAME}/{key}"))
 
     async def copy(self) -> None:
-        """Copy any version to another key, with its metadata and tags."""
+        """Copy any version with its tags: to another key with its metadata, or to its own with new metadata."""
         for source, version in self._some_version():
-            key = self._chance.choice([key for key in KEYS if key != source])
-            answer = await self._write(200, "PUT", key, b"", _copied(source, version))
-            kept = {name: value for name, value in version.headers.items() if name != ENCRYPTION}
-            self._add(key, replace(version, headers=kept), answer)
+            key, named = self._chance.choice(KEYS), _copied(source, version)
+            headers = {name: value for name, value in version.headers.items() if name != ENCRYPTION}
+            if key == source:
+                headers = self._chance.choice(HEADERS)
+                named |= {**headers, "x-amz-metadata-directive": "REPLACE"}
+            await self._write(412, "PUT", key, b"", {**named, "x-amz-copy-source-if-match": '"other"'})
+            answer = await self._write(200, "PUT", key, b"", named)
+            self._add(key, Version(version.body, headers, version.tag, etag=texts(answer, "ETag")[0]), answer)
 
     async def tag(self) -> None:
-        """Tag any version."""
+        """Tag any version, or remove its tags."""
         for key, version in self._some_version():
-            tagged = replace(version, tag=str(next(self._numbers)))
+            tagged = replace(version, tag="" if version.tag else str(next(self._numbers)))
             tagging = xml(Tagging=xml(TagSet=xml(Tag=xml(Key="tag", Value=tagged.tag))))
-            await self._write(200, "PUT", f"{key}?tagging&versionId={version.id}", tagging.encode())
+            status, method, body = (204, "DELETE", "") if version.tag else (200, "PUT", tagging)
+            await self._write(status, method, f"{key}?tagging&versionId={version.id}", body.encode())
             self.versions[key] = [tagged if each is version else each for each in self.versions[key]]
 
     async def delete(self) -> None:
         """Delete a key, which leaves a marker once there has been versioning."""
-        answer = await self._write(204, "DELETE", key := self._chance.choice(KEYS))
-        if self._versioning:
-            self._add(key, Version(None), answer)
+        key = self._chance.choice(KEYS)
+        if key in self.current() and self._chance.choice((False, True)):
+            await self._site.must(200, "DELETE", f"{NAME}/{key}", x_amberio_write_id=f"w{next(self._numbers)}")
         else:
-            self.versions[key] = []
+            await self._write(204, "DELETE", key)
+        await self._deleted(key)
+
+    async def delete_several(self) -> None:
+        """Delete a key, and the two oldest versions of another, in one request."""
+        key, other = self._chance.sample(KEYS, 2)
+        named = [xml(Key=key), *(xml(Key=other, VersionId=each.id) for each in self.versions[other][:2])]
+        body = xml(Delete="".join(xml(Object=each) for each in named)).encode()
+        answer = await self._write(200, "POST", "?delete", body, {CHECKSUM: checksum_of(body)})
+        expect(
+            "the deleted objects, and the errors",
+            (len(texts(answer, "Deleted")), texts(answer, "Code")),
+            (len(named), []),
+        )
+        del self.versions[other][:2]
+        await self._deleted(key)
 
     async def delete_version(self) -> None:
         """Delete a version or a marker for good."""
@@ -114,50 +130,86 @@ class Bucket:
     async def begin_upload(self) -> None:
         """Send a part, and perhaps copy one. The upload stays open."""
         key, headers, body = self._chance.choice(KEYS), self._chance.choice(HEADERS), self._chance.randbytes(LARGE)
-        (upload_id,) = _texts(await self._write(200, "POST", f"{key}?uploads", b"", headers), "UploadId")
+        (upload_id,) = texts(await self._write(200, "POST", f"{key}?uploads", b"", headers), "UploadId")
         self._uploads.append(upload := _Upload(key, f"{key}?uploadId={upload_id}", headers))
-        upload.parts[7] = header(await self._write(200, "PUT", f"{upload.target}&partNumber=7", body), b"etag"), body
+        upload.parts[2000] = (
+            header(await self._write(200, "PUT", f"{upload.target}&partNumber=2000", body), b"etag"),
+            body,
+        )
         for source, version in self._some_version():
             if version.body:
                 answer = await self._write(200, "PUT", f"{upload.target}&partNumber=2", b"", _copied(source, version))
-                upload.parts[2] = _texts(answer, "ETag")[0], version.body
+                upload.parts[2] = texts(answer, "ETag")[0], version.body
 
     async def complete_upload(self) -> None:
         """Complete the oldest one, whatever has happened since it began."""
         if self._uploads:
             upload = self._uploads.pop(0)
             parts = sorted(upload.parts.items())
+            bodies = tuple(body for _, (_, body) in parts)
+            listed = await self._site.must(200, "GET", f"/{NAME}/{upload.target}")
+            expect("the sizes of the parts", texts(listed, "Size"), [str(len(body)) for body in bodies])
             named = "".join(xml(Part=xml(PartNumber=number, ETag=etag)) for number, (etag, _) in parts)
-            answer = await self._write(200, "POST", upload.target, xml(CompleteMultipartUpload=named).encode())
-            self._add(upload.key, Version(b"".join(body for _, (_, body) in parts), upload.headers), answer)
+            document = xml(CompleteMultipartUpload=named).encode()
+            if upload.key in self.current():
+                await self._write(412, "POST", upload.target, document, {"if-none-match": "*"})
+            answer, again = [await self._write(200, "POST", upload.target, document) for _ in range(2)]
+            expect("the answer to a second completion", again.body, answer.body)
+            version = Version(b"".join(bodies), upload.headers, etag=etag_of(b"", bodies), parts=bodies)
+            self._add(upload.key, version, answer)
+
+    async def abort_upload(self) -> None:
+        """Abort the newest one. It takes no more parts."""
+        if self._uploads:
+            await self._write(204, "DELETE", target := self._uploads.pop().target)
+            await self._write(404, "PUT", f"{target}&partNumber=1", b"late")
+
+    def keep_what_is_archived(self) -> None:
+        """The cluster was lost, and a new one has imported its archive."""
+        self._versioning, current = "", self.current()
+        self.versions = {key: [] for key in KEYS}
+        for key, version in current.items():
+            headers = {name: value for name, value in version.headers.items() if name != NOT_ARCHIVED}
+            self.versions[key] = [Version(version.body, headers, version.tag)]
 
     async def read(self) -> None:
         """Read any version."""
         for key, version in self._some_version():
-            await self._read(key, version)
+            await Reading(self._site, f"{NAME}/{key}", version).run()
 
     async def read_all(self) -> None:
         """Read every version, and list them."""
         await self.list_all()
         for key, own in self.versions.items():
             for version in (each for each in own if each.body is not None):
-                await self._read(key, version)
+                await Reading(self._site, f"{NAME}/{key}", version).run()
 
     async def list_all(self) -> None:
-        """List objects and versions at each node."""
+        """List objects and versions at each node, and uploads one at a time."""
         objects = [(key, str(len(each.body or b""))) for key, each in self.current().items()]
         versions = [each.id for own in self.versions.values() for each in reversed(own)]
         for node in self._site.ready():
             answer = await self._site.must(200, "GET", f"/{NAME}?list-type=2", at=node)
-            expect("the objects", list(zip(_texts(answer, "Key"), _texts(answer, "Size"), strict=True)), objects)
+            expect("the objects", list(zip(texts(answer, "Key"), texts(answer, "Size"), strict=True)), objects)
             answer = await self._site.must(200, "GET", f"/{NAME}?versions", at=node)
-            expect("the versions", _texts(answer, "VersionId"), versions)
+            expect("the versions", texts(answer, "VersionId"), versions)
+        uploads, after = list[str](), ""
+        for _ in range(len(self._uploads) + 1):
+            page = await self._site.must(200, "GET", f"/{NAME}?uploads&max-uploads=1{after}")
+            uploads += map("{}?uploadId={}".format, texts(page, "Key"), texts(page, "UploadId"))
+            if texts(page, "IsTruncated") != ["true"]:
+                break
+            after = (
+                f"&key-marker={texts(page, 'NextKeyMarker')[0]}&upload-id-marker={texts(page, 'NextUploadIdMarker')[0]}"
+            )
+        expect("the uploads", sorted(uploads), sorted(upload.target for upload in self._uploads))
 
     async def complete_all(self) -> None:
         """Complete and read every open upload."""
         while self._uploads:
+            key = self._uploads[0].key
             await self.complete_upload()
-            await self.read_all()
+            await Reading(self._site, f"{NAME}/{key}", self.versions[key][-1]).run()
 
     async def empty(self) -> None:
         """Delete every version. Until then, the bucket cannot be deleted."""
@@ -166,32 +218,22 @@ class Bucket:
         while any(self.versions.values()):
             await self.delete_version()
 
-    async def _read(self, key: str, version: Version) -> None:
-        """Ranges first, side by side at one node, while that may still have to fetch the body."""
-        target, body = f"/{NAME}/{key}?versionId={version.id}", version.body or b""
-        node = self._chance.choice(self._site.ready())
-
-        async def read_range(first: int) -> None:
-            last = first + self._chance.randrange(LARGE)
-            answer = await self._site.must(206, "GET", target, at=node, range=f"bytes={first}-{last}")
-            expect(f"the bytes {first} to {last} of {target}", answer.body, body[first : last + 1])
-
-        await asyncio.gather(*map(read_range, (len(body) // 4, len(body) - 1) if body else ()))
-        answer = await self._site.must(200, "GET", target, at=node)
-        expect(f"the body of {target}", answer.body, body)
-        found = {name: value for each in HEADERS for name in each if (value := header(answer, name.encode()))}
-        expect(f"the headers of {target}", found, version.headers)
-        tags = _texts(await self._site.must(200, "GET", f"{target}&tagging"), "Value")
-        expect(f"the tags of {target}", "".join(tags), version.tag)
-
     async def _write(
         self, status: int, method: str, target: str, body: bytes = b"", headers: Mapping[str, str] | None = None
     ) -> Answer:
         named = {**(headers or {}), "amz-sdk-invocation-id": f"w{next(self._numbers)}"}
         return await self._site.must(status, method, f"/{NAME}/{target}", body, **named)
 
+    async def _deleted(self, key: str) -> None:
+        answer = await self._site.must(404, "HEAD", f"/{NAME}/{key}")
+        if self._versioning:
+            self._add(key, Version(None), answer)
+        else:
+            self.versions[key] = []
+
     def _add(self, key: str, version: Version, answer: Answer) -> None:
-        version = replace(version, id=header(answer, b"x-amz-version-id") or NULL)
+        etag = "" if ENCRYPTION in version.headers else version.etag
+        version = replace(version, etag=etag, id=header(answer, b"x-amz-version-id") or NULL)
         expect(f"whether the new version of {key} has an id", version.id != NULL, self._versioning == "Enabled")
         self.versions[key] = [*(each for each in self.versions[key] if each.id != NULL or version.id != NULL), version]
 
@@ -206,7 +248,3 @@ class Bucket:
 
 def _copied(key: str, version: Version) -> dict[str, str]:
     return {"x-amz-copy-source": f"/{NAME}/{key}?versionId={version.id}"}
-
-
-def _texts(answer: Answer, name: str) -> list[str]:
-    return [each.text or "" for each in ElementTree.fromstring(answer.body).iterfind(f".//{{*}}{name}")]

@@ -134,7 +134,7 @@ INCIDENTS: Final = {
     "only-row-rots": Incident(only_row_rots, ONE),
     "only-row-of-an-archived-object-rots": Incident(only_row_rots, ONE, ArchiveShape("s3", "write_back")),
     "only-row-of-a-stripe-rots": Incident(only_row_rots, replace(CODED, factor=1, min_write_replicas=1)),
-    "rot-after-the-factor-rose": Incident(rot_after_the_factor_rose, replace(ONE, nodes=3)),
+    "rot-after-the-factor-rose": Incident(rot_after_the_factor_rose, replace(ONE, nodes=3, heal_every_s=0)),
     "only-database-is-damaged": Incident(only_database_is_damaged, ONE),
     "body-is-lost": Incident(body_is_lost, THREE),
     "stripe-is-lost": Incident(body_is_lost, CODED),

@@ -14,8 +14,9 @@ from typing import Final
 
 from tracegen.archive.face import Existing
 from tracegen.archive.shape import KEY_PREFIX, ArchiveShape
-from tracegen.backend.sim.incidents.bucket import ENCRYPTION, KEYS, NAME, PLAIN, SIZES, Bucket, Version
+from tracegen.backend.sim.incidents.bucket import KEYS, NAME, SIZES, Bucket
 from tracegen.backend.sim.incidents.site import A_WHILE_S, Broken, Incident, Site, until
+from tracegen.backend.sim.incidents.version import ENCRYPTION, PLAIN, Version
 from tracegen.scenario import ClusterShape
 from tracegen.systems.amberio.archive import metadata
 
@@ -33,6 +34,21 @@ async def mixed(site: Site) -> None:
         await series.run()
     except Broken as error:
         raise Broken(f"{error}; after {', '.join(series.taken)}") from None
+
+
+async def rebuilt_from_the_archive(site: Site) -> None:
+    """After the loss of every disk, a new cluster imports each current version, with its metadata and tags."""
+    bucket, nodes = Bucket(site, {}), site.cluster.nodes
+    await site.must(200, "PUT", f"/{NAME}")
+    for _ in range(ROUNDS // 2):
+        for step in (*len(KEYS) * [bucket.put], bucket.begin_upload, bucket.complete_upload):
+            await step()
+        await asyncio.sleep(A_WHILE_S)
+        await site.lose_cluster()
+        await site.start(*nodes, settle_s=A_WHILE_S)
+        bucket.keep_what_is_archived()
+        await bucket.read_all()
+    await bucket.empty()
 
 
 class _Series:
@@ -66,9 +82,10 @@ class _Series:
 
     async def _use(self) -> None:
         bucket = self._bucket
-        often = bucket.put, bucket.put_natively, bucket.copy, bucket.tag, bucket.begin_upload, bucket.read
-        seldom = bucket.delete, bucket.delete_version, bucket.switch_versioning, bucket.complete_upload
-        for step in self._chance.choices(2 * often + seldom, k=REQUESTS):
+        often = bucket.put, bucket.put, bucket.put_natively, bucket.copy, bucket.tag, bucket.begin_upload, bucket.read
+        less = bucket.switch_versioning, bucket.complete_upload, bucket.delete
+        seldom = bucket.delete_version, bucket.delete_several, bucket.abort_upload
+        for step in self._chance.choices(3 * often + 2 * less + seldom, k=REQUESTS):
             await self._take(step)
 
     async def _rest(self) -> None:
@@ -154,5 +171,8 @@ INCIDENTS: Final = {
     "mixed-with-stripes": Incident(mixed, replace(SHAPE, code="rs 2+1"), seeds=SEEDS),
     "mixed-with-eviction": Incident(mixed, SHAPE, EVICTING, seeds=SEEDS),
     "mixed-with-a-directory": Incident(mixed, SHAPE, replace(EVICTING, kind="directory", holds=1), EXISTING, SEEDS),
+    "rebuilt-from-the-archive": Incident(
+        rebuilt_from_the_archive, replace(SHAPE, nodes=3, spares=0), replace(EVICTING, holds=1), seeds=SEEDS
+    ),
     "mixed-with-imports": Incident(mixed, SHAPE, replace(EVICTING, mode="write_through", holds=1), EXISTING, SEEDS),
 }

@@ -40,7 +40,7 @@ async def one_node_is_restored(site: Site) -> None:
 
 async def cluster_is_founded_again(site: Site) -> None:
     """With --init, a majority serves before the last node has ever started. A second --init changes nothing."""
-    await _empty_all(site)
+    await site.lose_cluster()
     for path in ("a", "b"):
         for node in ("n1", "n2"):
             expect(f"the refusal of --init on {node}", site.cluster.sim_node(node).command(initialise), "")
@@ -52,7 +52,7 @@ async def cluster_is_founded_again(site: Site) -> None:
 
 async def empty_nodes_meet(site: Site) -> None:
     """Without --init, empty nodes wait for each other, and then serve."""
-    await _empty_all(site)
+    await site.lose_cluster()
     *first, last = site.cluster.nodes
     starting = asyncio.create_task(site.start(*first))
     await asyncio.sleep(A_WHILE_S)
@@ -84,19 +84,13 @@ async def answer_is_lost_with_the_power(site: Site) -> None:
 
 
 async def ballots_have_run_ahead(site: Site) -> None:
-    """A node that is no replica can write where the ballots are far above its own, as they are after a lost disk."""
+    """A node that is no replica can write where the ballots are far above its own, as they are after restarts."""
     replicas = site.running("n1").node.locate("a")[1].nodes
-    await site.put("a")
-    await site.stop(replicas[0])
-    await site.cluster.lose_disk(replicas[0])
-    await site.start(replicas[0])
-    await site.put("a", at=replicas[0])
+    for _ in range(3):
+        await site.stop(replicas[1])
+        await site.start(replicas[1])
+        await site.put("a", at=replicas[1])
     await site.put("a", at=next(node for node in site.cluster.nodes if node not in replicas))
-
-
-async def _empty_all(site: Site) -> None:
-    await site.stop(*site.cluster.nodes)
-    await asyncio.gather(*map(site.cluster.lose_disk, site.cluster.nodes))
 
 
 THREE: Final = ClusterShape(slots=4)

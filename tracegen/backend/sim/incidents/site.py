@@ -223,6 +223,14 @@ class Site:
             raise Broken(f"{node} has stopped by itself")
         return done
 
+    async def lose_cluster(self) -> None:
+        """All nodes are gone, and new machines stand in their place."""
+        for node in self.cluster.nodes:
+            await self.cluster.kill(node)
+            for disk in self.cluster.numbered_disks(node).values():
+                disk.empty()
+                disk.is_replaced = False
+
     async def fail_disk(self, node: str, path: str) -> None:
         """The disk that holds this path fails, on a node that has several. Writes make the node notice."""
         running = self.running(node)
