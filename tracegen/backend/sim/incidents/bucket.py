@@ -24,6 +24,7 @@ from tracegen.backend.sim.incidents.version import (
     texts,
 )
 from tracegen.systems.amberio.drills.drill import xml
+from tracegen.systems.amberio.workload.native import WRITE_ID
 from tracegen.systems.amberio.workload.shapes import header
 
 NAME: Final = "mixed"
@@ -68,7 +69,7 @@ class Bucket:
     async def put_natively(self) -> None:
         """The bucket's versioning holds for the native API, too."""
         key, body = self._chance.choice(KEYS), self._body()
-        named = {**PLAIN, "x-amberio-write-id": f"w{next(self._numbers)}"}
+        named = {**PLAIN, WRITE_ID: f"w{next(self._numbers)}"}
         await self._site.must((200, 201), "PUT", f"{NAME}/{key}", body, **named)
         self._add(key, Version(body, PLAIN), await self._site.must(200, "HEAD", f"/{NAME}/{key}"))
 
@@ -97,7 +98,7 @@ class Bucket:
         """Delete a key, which leaves a marker once there has been versioning."""
         key = self._chance.choice(KEYS)
         if key in self.current() and self._chance.choice((False, True)):
-            await self._site.must(200, "DELETE", f"{NAME}/{key}", x_amberio_write_id=f"w{next(self._numbers)}")
+            await self._site.must(200, "DELETE", f"{NAME}/{key}", **{WRITE_ID: f"w{next(self._numbers)}"})
         else:
             await self._write(204, "DELETE", key)
         await self._deleted(key)

@@ -6,6 +6,7 @@ from typing import Final
 from impl.node.life.opening import accept_copies, initialise
 from tracegen.backend.sim.incidents.site import A_WHILE_S, Incident, Site, expect
 from tracegen.scenario import ClusterShape
+from tracegen.systems.amberio.workload.native import WRITE_ID
 
 
 async def cluster_is_restored(site: Site) -> None:
@@ -75,12 +76,12 @@ async def stranger_is_emptied(site: Site) -> None:
 
 async def answer_is_lost_with_the_power(site: Site) -> None:
     """After a power cut of all nodes, a retry gets its first outcome, marked as such."""
-    site.bodies["a"] = b"once"
-    await site.must(201, "PUT", "a", b"once", x_amberio_write_id="w")
+    site.bodies["a"], same_id = b"once", {WRITE_ID: "w"}
+    await site.must(201, "PUT", "a", b"once", **same_id)
     await asyncio.gather(*map(site.cluster.cut_power, site.cluster.nodes))
     await site.start(*site.cluster.nodes)
-    await site.must(200, "PUT", "a", b"once", x_amberio_write_id="w")
-    await site.must(409, "PUT", "a", b"another", x_amberio_write_id="w")
+    await site.must(200, "PUT", "a", b"once", **same_id)
+    await site.must(409, "PUT", "a", b"another", **same_id)
 
 
 async def ballots_have_run_ahead(site: Site) -> None:

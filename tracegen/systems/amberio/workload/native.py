@@ -23,6 +23,7 @@ from tracegen.systems.amberio.workload.shapes import (
 from tracegen.systems.amberio.workload.sizes import Sizes
 
 BLOBS: Final = "/_/api/v1/blobs"
+WRITE_ID: Final = "x-amberio-write-id"
 
 
 class _Written(msgspec.Struct):
@@ -66,7 +67,7 @@ class Native:
         return write
 
     async def write(self, connection: Connection, write: Write, deadline_s: float) -> Result:
-        headers = (("x-amberio-write-id", write.sent_id), *write.condition.headers())
+        headers = ((WRITE_ID, write.sent_id), *write.condition.headers())
         is_put = write.kind == "put"
         method, body = ("PUT", write.body) if is_put else ("DELETE", None)
         if write.sha256 is not None:
