@@ -158,7 +158,8 @@ def _run_here(attempt: Attempt, changes: Sequence[Change], cpu_s_max: float, kee
         findings = _on_real_nodes(attempt, changes, keep) if attempt.is_real else _findings(attempt, keep)
     except Exception as error:  # such as a server that cannot be imported
         findings = [repr(error)]
-    finding = findings[0].strip().splitlines()[-1] if findings else ""
+    lines = findings[0].strip().splitlines() if findings else [""]
+    finding = lines[-1] if "Traceback" in lines[0] else lines[0]
     cpu_s = time.process_time() + (os.times().children_user if attempt.is_real else 0.0)
     pipe.send_bytes(msgspec.msgpack.encode(Run(attempt, finding, round(cpu_s, 2), dict(+probes.hits))))
 

@@ -32,6 +32,21 @@ async def key_is_refused(site: Site) -> None:
     site.archive.refused_keys.clear()
 
 
+async def retry_is_refused(site: Site) -> None:
+    """A write-through whose first attempt fails, and whose second is refused, is not acknowledged."""
+    await site.put("deleted", "replaced", size_bytes=1)
+    for method, path, body in (("DELETE", "deleted", None), ("PUT", "replaced", b"new")):
+        site.bodies[path] = body
+        asking = asyncio.create_task(site.ask(method, path, body or b""))
+        await _next_request(site, "head_object")
+        site.archive.failing_keys.add(KEY_PREFIX + path)
+        await _next_request(site, f"{method.lower()}_object")
+        site.archive.refused_keys.add(KEY_PREFIX + path)
+        expect(f"whether the {method} is acknowledged", (await asking).status < 300, False)
+    site.archive.failing_keys.clear()
+    site.archive.refused_keys.clear()
+
+
 async def key_is_too_long(site: Site) -> None:
     """The longest key that S3 takes is archived. A longer one is refused when it is written."""
     longest = "x" * (KEY_BYTES_MAX - len(KEY_PREFIX))
@@ -175,6 +190,11 @@ async def import_meets_an_outage(site: Site) -> None:
     await asyncio.sleep(A_WHILE_S)
 
 
+async def _next_request(site: Site, operation: str) -> None:
+    before = site.archive.requests[operation]
+    await until(f"a {operation} arrives", lambda: site.archive.requests[operation] > before, AT_ONCE_S)
+
+
 async def _set_aside(site: Site) -> list[str]:
     return [each["path"] for each in (await site.json(STATE))["refused"]]
 
@@ -187,6 +207,7 @@ IMPORTING: Final = replace(THROUGH, holds=len(OLD))
 EXISTING: Final = tuple(Existing(KEY_PREFIX + path, body, "text/plain") for path, body in OLD.items())
 INCIDENTS: Final = {
     "key-is-refused": Incident(key_is_refused, THREE, THROUGH),
+    "retry-is-refused": Incident(retry_is_refused, ONE, replace(THROUGH, request_life_s=900)),
     "key-is-too-long": Incident(key_is_too_long, THREE, IMPORTING),
     "unshipped-body-is-lost": Incident(unshipped_body_is_lost, THREE, BACK),
     "evicted-body-rots": Incident(evicted_body_rots, THREE, replace(BACK, evict_above_bytes=1)),

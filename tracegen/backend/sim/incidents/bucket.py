@@ -3,7 +3,8 @@
 Each public coroutine draws its own arguments, and raises Broken if an answer differs from the model.
 """
 
-from collections.abc import Mapping
+import asyncio
+from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, field, replace
 from itertools import count
 from typing import Final
@@ -28,6 +29,10 @@ from tracegen.systems.amberio.workload.native import WRITE_ID
 from tracegen.systems.amberio.workload.shapes import header
 
 NAME: Final = "mixed"
+PAGES_MAX: Final = 50
+VERSION: Final = b"x-amz-version-id"
+RETRIED_SHARE: Final = 0.5
+"""Of the writes, which are sent again as if their answer had been lost."""
 KEYS: Final = ("a", "a/b", "c")
 SIZES: Final = (0, 10, LARGE - 1, LARGE, LARGE, 2 * LARGE + 5000, 2 * LARGE + 5000)
 
@@ -99,6 +104,9 @@ class Bucket:
         key = self._chance.choice(KEYS)
         if key in self.current() and self._chance.choice((False, True)):
             await self._site.must(200, "DELETE", f"{NAME}/{key}", **{WRITE_ID: f"w{next(self._numbers)}"})
+        elif version := self.current().get(key):
+            for status, size_bytes in ((412, 1), (204, len(version.body or b""))):
+                await self._write(status, "DELETE", key, b"", {"x-amz-if-match-size": str(size_bytes)})
         else:
             await self._write(204, "DELETE", key)
         await self._deleted(key)
@@ -148,8 +156,9 @@ class Bucket:
             upload = self._uploads.pop(0)
             parts = sorted(upload.parts.items())
             bodies = tuple(body for _, (_, body) in parts)
-            listed = await self._site.must(200, "GET", f"/{NAME}/{upload.target}")
-            expect("the sizes of the parts", texts(listed, "Size"), [str(len(body)) for body in bodies])
+            pages = self._pages(f"/{upload.target}&max-parts=1", part_number_marker="NextPartNumberMarker")
+            sizes = [int(size) async for page in pages for size in texts(page, "Size")]
+            expect("the sizes of the parts", sizes, [*map(len, bodies)])
             named = "".join(xml(Part=xml(PartNumber=number, ETag=etag)) for number, (etag, _) in parts)
             document = xml(CompleteMultipartUpload=named).encode()
             if upload.key in self.current():
@@ -160,10 +169,16 @@ class Bucket:
             self._add(upload.key, version, answer)
 
     async def abort_upload(self) -> None:
-        """Abort the newest one. It takes no more parts."""
-        if self._uploads:
-            await self._write(204, "DELETE", target := self._uploads.pop().target)
-            await self._write(404, "PUT", f"{target}&partNumber=1", b"late")
+        """List them one at a time, and abort the first before the second page. It takes no more parts."""
+        listed, known = list[str](), sorted(upload.target for upload in self._uploads)
+        markers = {"key_marker": "NextKeyMarker", "upload_id_marker": "NextUploadIdMarker"}
+        async for page in self._pages("?uploads&max-uploads=1", **markers):
+            listed += map("{}?uploadId={}".format, texts(page, "Key"), texts(page, "UploadId"))
+            if listed and len(self._uploads) == len(known):
+                self._uploads = [upload for upload in self._uploads if upload.target != listed[0]]
+                await self._write(204, "DELETE", listed[0])
+                await self._write(404, "PUT", f"{listed[0]}&partNumber=1", b"late")
+        expect("the uploads", sorted(listed), known)
 
     def keep_what_is_archived(self) -> None:
         """The cluster was lost, and a new one has imported its archive."""
@@ -186,24 +201,8 @@ class Bucket:
                 await Reading(self._site, f"{NAME}/{key}", version).run()
 
     async def list_all(self) -> None:
-        """List objects and versions at each node, and uploads one at a time."""
-        objects = [(key, str(len(each.body or b""))) for key, each in self.current().items()]
-        versions = [each.id for own in self.versions.values() for each in reversed(own)]
-        for node in self._site.ready():
-            answer = await self._site.must(200, "GET", f"/{NAME}?list-type=2", at=node)
-            expect("the objects", list(zip(texts(answer, "Key"), texts(answer, "Size"), strict=True)), objects)
-            answer = await self._site.must(200, "GET", f"/{NAME}?versions", at=node)
-            expect("the versions", texts(answer, "VersionId"), versions)
-        uploads, after = list[str](), ""
-        for _ in range(len(self._uploads) + 1):
-            page = await self._site.must(200, "GET", f"/{NAME}?uploads&max-uploads=1{after}")
-            uploads += map("{}?uploadId={}".format, texts(page, "Key"), texts(page, "UploadId"))
-            if texts(page, "IsTruncated") != ["true"]:
-                break
-            after = (
-                f"&key-marker={texts(page, 'NextKeyMarker')[0]}&upload-id-marker={texts(page, 'NextUploadIdMarker')[0]}"
-            )
-        expect("the uploads", sorted(uploads), sorted(upload.target for upload in self._uploads))
+        """List objects and versions at each node, at once."""
+        await asyncio.gather(*map(self._list, self._site.ready()))
 
     async def complete_all(self) -> None:
         """Complete and read every open upload."""
@@ -219,11 +218,33 @@ class Bucket:
         while any(self.versions.values()):
             await self.delete_version()
 
+    async def _list(self, node: str) -> None:
+        objects = [(key, str(len(each.body or b""))) for key, each in self.current().items()]
+        versions = [each.id for own in self.versions.values() for each in reversed(own)]
+        answer = await self._site.must(200, "GET", f"/{NAME}?list-type=2", at=node)
+        expect("the objects", list(zip(texts(answer, "Key"), texts(answer, "Size"), strict=True)), objects)
+        markers = {"key_marker": "NextKeyMarker", "version_id_marker": "NextVersionIdMarker"}
+        pages = self._pages("?versions&max-keys=3", node, **markers)
+        expect("the versions", [each async for page in pages for each in texts(page, "VersionId")], versions)
+
+    async def _pages(self, first: str, at: str = "", **markers: str) -> AsyncIterator[Answer]:
+        """`markers` are the parameters for the next page, each with the element that has its value."""
+        after = ""
+        for _ in range(PAGES_MAX):
+            yield (page := await self._site.must(200, "GET", f"/{NAME}{first}{after}", at=at))
+            if texts(page, "IsTruncated") != ["true"]:
+                return
+            after = "".join(f"&{name.replace('_', '-')}={texts(page, element)[0]}" for name, element in markers.items())
+
     async def _write(
         self, status: int, method: str, target: str, body: bytes = b"", headers: Mapping[str, str] | None = None
     ) -> Answer:
         named = {**(headers or {}), "amz-sdk-invocation-id": f"w{next(self._numbers)}"}
-        return await self._site.must(status, method, f"/{NAME}/{target}", body, **named)
+        answer = await self._site.must(status, method, f"/{NAME}/{target}", body, **named)
+        if "upload" not in target and self._chance.random() < RETRIED_SHARE:
+            again = await self._site.must(status, method, f"/{NAME}/{target}", body, **named)
+            expect(f"the version after a retry of {method} {target}", header(again, VERSION), header(answer, VERSION))
+        return answer
 
     async def _deleted(self, key: str) -> None:
         answer = await self._site.must(404, "HEAD", f"/{NAME}/{key}")
@@ -234,7 +255,7 @@ class Bucket:
 
     def _add(self, key: str, version: Version, answer: Answer) -> None:
         etag = "" if ENCRYPTION in version.headers else version.etag
-        version = replace(version, etag=etag, id=header(answer, b"x-amz-version-id") or NULL)
+        version = replace(version, etag=etag, id=header(answer, VERSION) or NULL)
         expect(f"whether the new version of {key} has an id", version.id != NULL, self._versioning == "Enabled")
         self.versions[key] = [*(each for each in self.versions[key] if each.id != NULL or version.id != NULL), version]
 

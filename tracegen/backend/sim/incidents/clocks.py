@@ -16,6 +16,7 @@ async def clock_jumps(site: Site) -> None:
     version = await _locked(site)
     site.cluster.set_skew_ms("n2", 2 * DAY_MS)
     await site.must(403, "DELETE", version, at="n2")
+    await site.delete("locked/a", at="n1")  # a marker hides the version, and not its lock
     await until("only n2 is not ready", lambda: site.ready() == ["n1", "n3"])
     await site.must(403, "DELETE", version, at="n2")
     site.cluster.set_skew_ms("n2", 0)

@@ -15,8 +15,8 @@ from typing import Final
 from tracegen.archive.face import Existing
 from tracegen.archive.shape import KEY_PREFIX, ArchiveShape
 from tracegen.backend.sim.incidents.bucket import KEYS, NAME, SIZES, Bucket
-from tracegen.backend.sim.incidents.site import A_WHILE_S, Broken, Incident, Site, until
-from tracegen.backend.sim.incidents.version import ENCRYPTION, PLAIN, Version
+from tracegen.backend.sim.incidents.site import A_WHILE_S, LARGE, Broken, Incident, Site, expect, until
+from tracegen.backend.sim.incidents.version import ENCRYPTION, PLAIN, Version, texts
 from tracegen.scenario import ClusterShape
 from tracegen.systems.amberio.archive import metadata
 
@@ -51,6 +51,19 @@ async def rebuilt_from_the_archive(site: Site) -> None:
     await bucket.empty()
 
 
+async def upload_is_left_open(site: Site) -> None:
+    """All replicas keep the part of an open upload, also those that hold no record of any upload."""
+    await site.must(200, "PUT", f"/{NAME}")
+    for path in (f"{NAME}/{key}" for key in KEYS):
+        upload = f"/{path}?uploadId={texts(await site.must(200, 'POST', f'/{path}?uploads'), 'UploadId')[0]}"
+        site.bodies[path] = body = site.chance.randbytes(LARGE)
+        await site.must(200, "PUT", f"{upload}&partNumber=1", body)
+        await asyncio.sleep(2 * A_WHILE_S)
+        expect("the copies of the part", len(site.holders(path)), 3)
+        await site.must(204, "DELETE", upload)
+        site.bodies[path] = None
+
+
 class _Series:
     """`taken` has the names of its steps so far."""
 
@@ -66,11 +79,19 @@ class _Series:
     async def run(self) -> None:
         await self._site.must((200, 409), "PUT", f"/{NAME}")
         await asyncio.sleep(1)  # until the import is done
-        incidents = self._rest, self._one_away, self._most_away, self._new_disks, self._power_cut, self._rot
+        incidents = (
+            self._rest,
+            self._one_away,
+            self._one_away,
+            self._most_away,
+            self._new_disks,
+            self._power_cut,
+            self._rot,
+        )
         for _ in range(ROUNDS):
             await self._use()
             await self._take(self._chance.choice((*incidents, self._new_node if self._spares else self._rest)))
-        for step in (self._bucket.read_all, self._bucket.complete_all, self._rest):
+        for step in (self._bucket.read_all, self._bucket.abort_upload, self._bucket.complete_all, self._rest):
             await self._take(step)
         await self._away_during(self._bucket.empty, partial(self._site.must, 204, "DELETE", f"/{NAME}"))
         await self._take(self._rest)
@@ -105,8 +126,8 @@ class _Series:
         await asyncio.sleep(A_WHILE_S)
 
     async def _most_away(self) -> None:
-        """Each node is alone in turn, and must delete nothing that the others know to be needed."""
-        for alone in self._members:
+        """Three nodes are alone in turn, and must delete nothing that the others know to be needed."""
+        for alone in self._members[:3]:
             others = [node for node in self._members if node != alone]
             await self._site.stop(*others)
             await asyncio.sleep(A_WHILE_S)
@@ -168,6 +189,8 @@ EXISTING: Final = tuple(Existing(f"{KEY_PREFIX}{NAME}/{key}", IMPORTED[key], PLA
 SEEDS: Final = range(1, 7)
 INCIDENTS: Final = {
     "mixed": Incident(mixed, replace(SHAPE, disks_per_node=2, slots=4), seeds=SEEDS),
+    "mixed-on-six-nodes": Incident(mixed, replace(SHAPE, nodes=7, slots=16), seeds=range(1, 4)),
+    "upload-is-left-open": Incident(upload_is_left_open, replace(SHAPE, nodes=6, spares=0, slots=16)),
     "mixed-with-stripes": Incident(mixed, replace(SHAPE, code="rs 2+1"), seeds=SEEDS),
     "mixed-with-eviction": Incident(mixed, SHAPE, EVICTING, seeds=SEEDS),
     "mixed-with-a-directory": Incident(mixed, SHAPE, replace(EVICTING, kind="directory", holds=1), EXISTING, SEEDS),

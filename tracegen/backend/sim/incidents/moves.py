@@ -93,6 +93,24 @@ async def node_with_a_failed_disk_is_replaced(site: Site) -> None:
     await site.mend_disks("n1")
 
 
+async def operators_race(site: Site) -> None:
+    """No change that was confirmed is lost, however soon another follows it at another node."""
+
+    async def raise_weight(node: str) -> None:
+        for weight in range(2, 31):
+            await asyncio.sleep(site.chance.uniform(0, 0.2))
+            await site.change(f"weight {node} {weight}")
+
+    await site.change("pause")
+    for node in ("n2", "n3"):  # the others know that a change is chosen before n1, which made it
+        site.cluster.wire(node, "n1").delay(0.01, 0.02, "")
+    await asyncio.gather(*map(raise_weight, site.cluster.nodes))
+    await asyncio.sleep(A_WHILE_S)
+    now = site.running("n1").node.membership()
+    expect("the weights", {member.weight for member in now.members}, {30})
+    expect("the number of memberships", max(site.rows(node)[register.PATH] for node in site.cluster.nodes), now.epoch)
+
+
 async def row_rots_that_has_moved(site: Site) -> None:
     """A rotten row of a slot that has moved away is dropped, not recovered."""
     await site.put(*PATHS, size_bytes=1)
@@ -142,5 +160,6 @@ INCIDENTS: Final = {
     "only-disk-is-lost-as-a-move-ends": Incident(
         only_disk_is_lost_as_a_move_ends, ClusterShape(2, 1, 1, slots=1, spares=1)
     ),
+    "operators-race": Incident(operators_race, ClusterShape(slots=1)),
     "row-rots-that-has-moved": Incident(row_rots_that_has_moved, WITH_A_SPARE),
 }

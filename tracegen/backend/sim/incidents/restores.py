@@ -1,6 +1,7 @@
 """Incidents after which a cluster starts from copies of its disks, or from empty ones (docs/backup.md)."""
 
 import asyncio
+from functools import partial
 from typing import Final
 
 from impl.node.life.opening import accept_copies, initialise
@@ -75,12 +76,18 @@ async def stranger_is_emptied(site: Site) -> None:
 
 
 async def answer_is_lost_with_the_power(site: Site) -> None:
-    """After a power cut of all nodes, a retry gets its first outcome, marked as such."""
+    """After a power cut of all nodes, a retry gets its first outcome, also if its condition no longer holds."""
     site.bodies["a"], same_id = b"once", {WRITE_ID: "w"}
     await site.must(201, "PUT", "a", b"once", **same_id)
+    await site.must(200, "PUT", "/bucket")
+    await site.put("bucket/b", size_bytes=1)
+    delete = partial(site.must, 204, "DELETE", "/bucket/b", x_amz_if_match_size="1", amz_sdk_invocation_id="d")
+    await delete()
+    await site.put("bucket/b", size_bytes=2)
     await asyncio.gather(*map(site.cluster.cut_power, site.cluster.nodes))
     await site.start(*site.cluster.nodes)
     await site.must(200, "PUT", "a", b"once", **same_id)
+    await delete()
     await site.must(409, "PUT", "a", b"another", **same_id)
 
 

@@ -1,12 +1,13 @@
 """Runs one incident. In the end, every path must hold what its script expects, and the cluster must come to rest."""
 
 import tempfile
+import traceback
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
 from tracegen.backend.sim.cluster import SimCluster
-from tracegen.backend.sim.incidents import archive, clocks, losses, mixed, moves, restores
+from tracegen.backend.sim.incidents import archive, clocks, losses, mixed, moves, restores, stale
 from tracegen.backend.sim.incidents.directory import Directory
 from tracegen.backend.sim.incidents.site import Broken, Incident, Site, expect
 from tracegen.backend.sim.loop import SimLoop, Stuck, no_collection
@@ -16,7 +17,7 @@ from tracegen.places import IN_MEMORY, RunPlaces
 
 INCIDENTS: Final[Mapping[str, Incident]] = {
     name: incident
-    for subject in (losses, moves, restores, clocks, archive, mixed)
+    for subject in (losses, stale, moves, restores, clocks, archive, mixed)
     for name, incident in subject.INCIDENTS.items()
 }
 SIMULATED_S_MAX: Final = 600.0
@@ -40,6 +41,8 @@ def simulate(name: str, seed: int) -> list[str]:
             return loop.run_until_complete(_follow(incident, Site(cluster, directory, f"{name}/{seed}")))
         except (Broken, HarnessError, Stuck) as error:
             return [str(error), *loop.errors]
+        except Exception:  # scripts call into the server, and parse what it answers
+            return [traceback.format_exc()]
         finally:
             if directory is not None:
                 directory.close()
