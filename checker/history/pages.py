@@ -163,7 +163,7 @@ def _without_a_last_page(lists: Sequence[tuple[Operation, Sequence[int]]]) -> li
     owners: dict[int, int] = {}
 
     def finds(number: int, tried: set[int]) -> bool:
-        for place in lists[number][1]:
+        for place in sorted(lists[number][1], key=owners.__contains__):  # free ones first
             if place not in tried:
                 tried.add(place)
                 if place not in owners or finds(owners[place], tried):

@@ -84,7 +84,7 @@ def _justifies(number: int, generation: Generation, operation: Operation) -> boo
         case "generation_is":
             return number != operation.condition_generation
         case _:
-            return operation.source is not None  # the condition may have been on that
+            return operation.source is not None  # the condition may have been on the source
 
 
 def is_live(number: int, generation: Generation) -> bool | None:

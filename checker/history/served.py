@@ -73,7 +73,7 @@ def check(served: Served, operations: Sequence[Operation], answers: Answers) -> 
         faults += _check_times(windows[node], own_writes)
     for write in decided:
         faults += _check_acknowledged(served, write, windows[write.node])
-    faults += _check_failed_without_id(served, writes, windows)
+    faults += _check_failed_without_id(served, all_writes, windows)
     for write in filter(_is_refusal_without_id, writes):
         faults += _check_refusal(served, write, windows[write.node])
     reads: defaultdict[tuple[str, str], list[Operation]] = defaultdict(list)
@@ -255,7 +255,7 @@ def _check_failed(served: Served, writes: Sequence[Operation]) -> Iterator[Histo
 def _check_failed_without_id(
     served: Served, writes: Sequence[Operation], windows: Mapping[str, "_Windows"]
 ) -> Iterator[HistoryFault]:
-    """The same by elimination: while it waited, its node applied such a write, which can have been no other.
+    """The same by elimination: while it waited, its node applied such a write, and no other client sent one.
 
     Not for deletes: one that found nothing leaves no record, so a late attempt of it may still be applied.
     """
@@ -277,7 +277,11 @@ def _check_failed_without_id(
 def _may_have_asked(write: Operation, proposal: TracedEvent) -> bool:
     if (write.path, OPERATIONS.get(write.kind, write.kind)) != (proposal.path, proposal.operation):
         return False
-    is_alike = write.condition == proposal.condition and write.size_bytes in (None, proposal.size_bytes)
+    has_condition = (write.condition, write.condition_generation or 0) == (
+        proposal.condition,
+        proposal.condition_generation,
+    )
+    is_alike = has_condition and write.size_bytes in (None, proposal.size_bytes)
     return write.kind == "tag" or is_alike
 
 

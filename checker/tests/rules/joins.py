@@ -63,6 +63,9 @@ FINAL = RunFile(final_readers=["r"])
 RIGHT = {
     "a read of the null version beneath a newer one": Records([W1, V2, NULL_READ], [*T1, *TV2, read(2)]),
     "a failed write by S3 beside an unknown one that was applied": Records([FAILED_BY_S3, LOST], T1),
+    "lists by S3 that could each have any of many pages": Records(
+        [replace(listed(listed=[]), op=number) for number in range(1100)], [page()] * 1100
+    ),
     "a final read that succeeds at last": Records([W1, FAILED_READ, replace(READ, op=2)], [*T1, read(1)], run=FINAL),
     "writes and a read": Records([W1, REFUSED, READ], [*T1, *REFUSAL, read(1)]),
     "a replay of what another node proposed": Records([W1], REPLAY, {"n2": T1[:1]}),
