@@ -58,17 +58,17 @@ class Liveness:
     def first_live(self, nodes: Sequence[str]) -> str | None:
         """The first of `nodes` that is alive, in the order of `by_preference`; None if all are down."""
         living = (node for node in nodes if self._view.health(node) is Health.ALIVE)
-        return min(living, key=self.reluctance, default=None)
+        return min(living, key=self.rank, default=None)
 
     def by_preference(self, nodes: Sequence[str]) -> tuple[str, ...]:
         """The same nodes, live ones that are not draining first, and among those the ones with all their disks.
 
         Background work falls to the first, and a node cannot coordinate the paths of a disk that has failed.
         """
-        return tuple(sorted(nodes, key=self.reluctance))  # stable: the order is otherwise kept
+        return tuple(sorted(nodes, key=self.rank))  # stable: the order is otherwise kept
 
-    def reluctance(self, node_id: str) -> tuple[bool, bool]:
-        """The key of that order."""
+    def rank(self, node_id: str) -> tuple[bool, bool]:
+        """The sort key of `by_preference`: lower is preferred."""
         return not self.is_alive(node_id), self._view.is_degraded(node_id)
 
     def status(self, node_id: str) -> PeerStatus:

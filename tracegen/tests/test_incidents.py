@@ -8,7 +8,7 @@ from typer.testing import CliRunner
 
 from tracegen.cli import app
 from tracegen.mutants import catalogue
-from tracegen.swarm.incidents_command import try_incident, usual_seeds
+from tracegen.swarm.incidents_command import try_seed, usual_seeds
 
 MUTANTS: Final = sorted(catalogue.PATCHES.with_name("incidents").glob("*.toml"))
 QUICK: Final = ("node-with-a-failed-disk-is-replaced", "import-is-replaced", "only-row-rots")
@@ -18,7 +18,7 @@ QUICK: Final = ("node-with-a-failed-disk-is-replaced", "import-is-replaced", "on
     "name", [pytest.param(name, marks=() if name in QUICK else pytest.mark.deep) for name in usual_seeds()]
 )
 def test_the_honest_server_keeps_its_promise(name: str) -> None:
-    assert try_incident(name, (1, 2)).found == ()
+    assert try_seed(name, 1) == try_seed(name, 2) == []
 
 
 def test_each_incident_has_a_mutant_that_fits_the_source() -> None:

@@ -162,7 +162,7 @@ class Refusals:
             after = page[-1][0]
 
     async def _is_over(self, path: str) -> bool:
-        """Retry a path that was set aside. True if it was shipped or refused again, False if that is unclear now."""
+        """Retry a path that was set aside. False if the archive or the cluster is in trouble, so others must wait."""
         try:
             await self._shipper.ship(path)
         except ArchiveError as error:

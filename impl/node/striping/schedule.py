@@ -45,5 +45,5 @@ class Schedule:
     def _now(self) -> object:
         others = [self._liveness.status(node) for node in self._topology.others]
         # the slots of a node that drains, or has a failed disk, fall to others
-        shunned = [self._liveness.reluctance(node) for node in self._topology.nodes]
-        return self._topology.epoch, shunned, others
+        ranks = [self._liveness.rank(node) for node in self._topology.nodes]
+        return self._topology.epoch, ranks, others

@@ -184,7 +184,7 @@ def _findings(attempt: Attempt, keep: Path) -> Sequence[str]:
     if attempt.scenario == STORE:
         return store_command.try_seeds(range(attempt.seed, attempt.seed + STORE_SEEDS.step))[-1].found
     if attempt.scenario.startswith(INCIDENT):
-        return incidents_command.try_incident(attempt.scenario.removeprefix(INCIDENT), [attempt.seed]).found
+        return incidents_command.try_seed(attempt.scenario.removeprefix(INCIDENT), attempt.seed)
     return _simulate(attempt, keep)
 
 

@@ -56,7 +56,7 @@ async def only_database_is_damaged(site: Site) -> None:
 
 
 async def body_is_lost(site: Site) -> None:
-    """A body is called lost only once all nodes have answered. It keeps no disk from being replaced."""
+    """A body is called lost only once all nodes have answered. It does not block replacing a disk."""
     await site.put("intact", "rewritten", "deleted")
     await site.stop("n3")
     site.lose_body("rewritten")

@@ -140,7 +140,9 @@ class Site:
     async def start(self, *nodes: str, settle_s: float = 1.0) -> None:
         """Start these nodes, and wait until they are ready, and then for their links."""
         await asyncio.gather(*map(self.cluster.start_node, nodes))
-        await until(f"{', '.join(nodes)} are ready", lambda: set(nodes) <= set(self.ready()), AT_ONCE_S)
+        await until(
+            f"the health check passes on {', '.join(nodes)}", lambda: set(nodes) <= set(self.ready()), AT_ONCE_S
+        )
         await asyncio.sleep(settle_s)
 
     async def restore_all(self) -> None:
