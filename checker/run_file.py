@@ -111,7 +111,8 @@ def _unread(run: RunFile, operations: Sequence[Operation]) -> Iterator[str]:
             yield f"by run.json {client} made final reads, but {HISTORY} has none"
         for read in last.values():
             if read.outcome != "ok":
-                yield f"the final {read.kind} of {read.path} never succeeded: {read.id} got {read.status or 'no answer'}"
+                answer = read.status or "no answer"
+                yield f"the final {read.kind} of {read.path} failed for good: {read.id} got {answer}"
 
 
 def unstopped(run: RunFile, traces: Traces) -> Iterator[str]:

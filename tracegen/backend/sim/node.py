@@ -322,7 +322,7 @@ class SimNode:
             await asyncio.wait(now.serving.values(), timeout=DRAIN_S)
         await running.close()
         for task in now.owner.unfinished():
-            if _function_of(task) in ENDLESS and not task.cancelling():
+            if _function_of(task).endswith((*ENDLESS, ".close")) and not task.cancelling():
                 self.violations[f"{self.name} has closed its disks, and goes on in {_function_of(task)}"] = None
 
     async def _watch(self, now: _Incarnation, running: Running) -> None:

@@ -1,6 +1,7 @@
 """Incidents in which the archive refuses, loses or spoils objects (docs/archive.md)."""
 
 import asyncio
+from collections import Counter
 from dataclasses import replace
 from typing import Final
 
@@ -85,7 +86,7 @@ async def evicted_body_rots(site: Site) -> None:
 
 
 async def archived_body_is_lost(site: Site) -> None:
-    """A new disk takes from the archive what no other node has any more."""
+    """A new disk takes from the archive what no other node has any more. In an outage, it is not called lost."""
     await site.put("a")
     await site.until_shipped()
     await site.stop("n3")
@@ -93,6 +94,25 @@ async def archived_body_is_lost(site: Site) -> None:
     site.lose_body("a")
     await site.start("n3")
     await until("the new disk has its share", lambda: "n3" in site.holders("a"))
+    site.archive.faults.outage = "refuses"
+    await asyncio.sleep(1)
+    site.lose_body("a")
+    await site.must(503, "GET", "a")
+    site.archive.faults.outage = None
+
+
+async def disks_are_over_their_limit(site: Site) -> None:
+    """A node evicts what it must and not all that it may, and does not fetch it back unasked."""
+    paths = [f"object-{number}" for number in range(8)]
+    await site.put(*paths)
+    await asyncio.sleep(2 * A_WHILE_S)
+    kept = Counter(node for path in paths for node in site.holders(path))
+    expect(
+        f"whether each node has kept 3 to 6 parts, by {kept}",
+        {kept[node] for node in site.cluster.nodes} <= {3, 4, 5, 6},
+        True,
+    )
+    expect("the parts that were fetched", site.archive.requests["get_object"], 0)
 
 
 async def imports_are_restored(site: Site) -> None:
@@ -213,6 +233,9 @@ INCIDENTS: Final = {
     "evicted-body-rots": Incident(evicted_body_rots, THREE, replace(BACK, evict_above_bytes=1)),
     "archived-body-is-lost": Incident(archived_body_is_lost, THREE, BACK),
     "archived-stripe-is-lost": Incident(archived_body_is_lost, replace(THREE, code="rs 2+1"), BACK),
+    "disks-are-over-their-limit": Incident(
+        disks_are_over_their_limit, THREE, replace(BACK, evict_above_bytes=6 * LARGE)
+    ),
     "imports-are-restored": Incident(imports_are_restored, THREE, IMPORTING, EXISTING),
     "import-is-replaced": Incident(import_is_replaced, THREE, IMPORTING, EXISTING),
     "stopped-while-it-hangs": Incident(stopped_while_it_hangs, THREE, replace(IMPORTING, request_life_s=900), EXISTING),

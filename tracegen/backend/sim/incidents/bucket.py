@@ -108,7 +108,8 @@ class Bucket:
             for status, size_bytes in ((412, 1), (204, len(version.body or b""))):
                 await self._write(status, "DELETE", key, b"", {"x-amz-if-match-size": str(size_bytes)})
         else:
-            await self._write(204, "DELETE", key)
+            is_marker = header(await self._write(204, "DELETE", key), b"x-amz-delete-marker") == "true"
+            expect(f"whether a delete of the missing {key} makes a marker", is_marker, bool(self._versioning))
         await self._deleted(key)
 
     async def delete_several(self) -> None:

@@ -40,6 +40,7 @@ async def rebuilt_from_the_archive(site: Site) -> None:
     """After the loss of every disk, a new cluster imports each current version, with its metadata and tags."""
     bucket, nodes = Bucket(site, {}), site.cluster.nodes
     await site.must(200, "PUT", f"/{NAME}")
+    await bucket.delete()
     for _ in range(ROUNDS // 2):
         for step in (*len(KEYS) * [bucket.put], bucket.begin_upload, bucket.complete_upload):
             await step()
@@ -95,7 +96,6 @@ class _Series:
             await self._take(step)
         await self._away_during(self._bucket.empty, partial(self._site.must, 204, "DELETE", f"/{NAME}"))
         await self._take(self._rest)
-        await self._site.stop(*self._spares)
 
     async def _take(self, step: Step) -> None:
         self.taken.append(step.__name__.removeprefix("_"))

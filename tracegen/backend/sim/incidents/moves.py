@@ -19,6 +19,7 @@ async def lost_body_stops_a_move(site: Site) -> None:
     site.lose_body("lost")
     await site.change("replace n3 n4")
     await site.must_wait("paths are not copied, such as lost")
+    await site.change("replace n3 n4")  # to ask again does no harm
     expect("what the receiver lacks", set(PATHS) - site.rows("n4").keys(), set())
     await site.delete("lost")
     await site.change("settle; find copies")
@@ -69,7 +70,6 @@ async def leaving_holder_is_down(site: Site) -> None:
     await site.cluster.start_node(leaving)
     await site.change("settle")
     expect("the shards on the other nodes", {len({*site.holders(path)} - {leaving}) for path in PATHS}, {3})
-    await site.stop(leaving)
 
 
 async def disk_fails_before_a_move(site: Site) -> None:
@@ -143,7 +143,6 @@ async def only_disk_is_lost_as_a_move_ends(site: Site) -> None:
     await site.must(503, "GET", "a", at="n2")
     await site.restore_all()
     await site.change("settle")
-    await site.stop("n1")
 
 
 WITH_A_SPARE: Final = ClusterShape(nodes=4, spares=1, slots=4, parts_grace_s=2.0)

@@ -55,6 +55,10 @@ async def _follow(incident: Incident, site: Site) -> list[str]:
         await site.directory.hold(incident.existing)
     await site.cluster.start(incident.existing)
     await incident.script(site)
+    members = await site.cluster.operators.present()
+    await site.stop(
+        *(node for node in site.cluster.nodes if node not in members and site.cluster.state(node) != "gone")
+    )
     if incident.archive.is_there:
         await site.until_shipped()
     await site.read(*site.bodies)

@@ -105,13 +105,13 @@ class Site:
     async def delete(self, path: str, at: str = "") -> None:
         """A path whose row is lost may count as never written."""
         self.bodies[path] = None
-        expect(f"whether {path} can be deleted", (await self.ask("DELETE", path, at=at)).status in (200, 404), True)
+        await self.must((200, 404), "DELETE", path, at=at)
 
     async def read(self, *paths: str) -> None:
         """Each path must hold what it should."""
         for path in paths:
             if (body := self.bodies[path]) is None:
-                expect(f"whether {path} is gone", (await self.ask("GET", path)).status in (404, 410), True)
+                await self.must((404, 410), "GET", path)
             else:
                 expect(f"the body of {path}", (await self.must(200, "GET", path)).body, body)
 
