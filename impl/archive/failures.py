@@ -110,7 +110,7 @@ def of_directory(error: OSError, what: str) -> ArchiveError:
 def as_archive_error(error: ClientError | BotoCoreError, what: str) -> AmberioError:
     """Convert an error from boto3; `what` names the request in the message."""
     if isinstance(error, ClientError):
-        return _of_answer(error.response, what, has_body=not error.operation_name.startswith("Head"))
+        return _of_answer(error.response, what, error.operation_name)
     if isinstance(error, (FlexibleChecksumError, ChecksumError)):
         return ArchiveCorrupted(f"{what}: {error}")
     if isinstance(error, TRANSIENT):
@@ -118,11 +118,13 @@ def as_archive_error(error: ClientError | BotoCoreError, what: str) -> AmberioEr
     return ArchiveRefused(f"{what}: {error}; look at the archive's settings")
 
 
-def _of_answer(answer: Mapping[str, Any], what: str, *, has_body: bool) -> AmberioError:
+def _of_answer(answer: Mapping[str, Any], what: str, operation: str) -> AmberioError:
     error_body, metadata = answer.get("Error", {}), answer.get("ResponseMetadata", {})
     code, status = str(error_body.get("Code", "")), int(metadata.get("HTTPStatusCode", 500))
     kind = BY_CODE.get(code) or BY_STATUS.get(status) or (ArchiveUnavailable if status >= 500 else ArchiveRefused)
-    if status == 503 and not has_body:
+    if (operation, code) == ("CompleteMultipartUpload", "NoSuchKey"):
+        kind = ArchiveChanged  # If-Match has found no object; a missing upload is NoSuchUpload
+    if status == 503 and operation.startswith("Head"):
         kind = ArchiveThrottled  # without a body there is no code, and nearly every 503 of S3 is SlowDown
     text = f"{what}: {status} {code} {error_body.get('Message', '')}".rstrip()
     if kind is ArchiveThrottled:
