@@ -30,7 +30,7 @@ def matrix_command(
     """Show for each scenario the mutants that it catches and no cheaper scenario does.
 
     Each scenario is simulated with its own seed, except those made for one mutant; cheap is what takes little processor
-    time. This takes about an hour on two cores. Stop it at any time, and call it again to go on; delete KEPT when the
+    time. This may take hours on two cores. Stop it at any time, and call it again to go on; delete KEPT when the
     server or the harness has changed.
 
     \b
