@@ -18,6 +18,7 @@ MACHINE_NEMESES: Final = (
     "clock_skew",
     "mangle",
     "half_open",
+    "glitches",
 )
 """Faults of a node's machine, which not every backend can inject (`backend/choice.py`)."""
 CONTAINER_NEMESES: Final = ("memory_limit", "loss")
@@ -49,10 +50,10 @@ ONLY_FOR: Final = {
     "how": ("partition", "one_way", "flap", "archive_down"),
     "direction": ("one_way",),
     "shape": ("partition",),
-    "delay_ms": ("delay", "slow_disk", "archive_slow"),
+    "delay_ms": ("delay", "slow_disk", "archive_slow", "glitches"),
     "delay_jitter_ms": ("delay", "slow_disk", "archive_slow"),
-    "period_s": ("flap", "drop", "clock_skew"),
-    "when": ("kill", "pause", "restart", "power_cut", "disk_lost", "rotten_rows"),
+    "period_s": ("flap", "drop", "clock_skew", "glitches"),
+    "when": ("kill", "pause", "restart", "power_cut", "disk_lost", "rotten_rows", "disk_error"),
     "room_bytes": ("disk_full", "memory_limit"),
     "skew_ms": ("clock_jump", "clock_skew"),
     "drop_share": ("mangle", "loss"),
@@ -67,7 +68,7 @@ ONLY_FOR: Final = {
 NODES_FOR: Final = {"split": 1, "bridge": 3, "ring": 4}
 """The shapes of a partition, with the least number of nodes that each needs."""
 FOR_ALL: Final = (
-    *("delay", "drop", "loss", "slow_disk", "clock_jump", "clock_skew", "mangle", "half_open"),
+    *("delay", "drop", "loss", "slow_disk", "clock_jump", "clock_skew", "mangle", "half_open", "glitches"),
     *ARCHIVE_NEMESES,
 )
 
@@ -83,6 +84,8 @@ class FaultSpec:
       neighbours.
     - `how`: `reset` breaks connections, `stall` holds bytes back without notice.
     - `when`: with mid_write, the fault waits for a client's write to the target, and strikes while it is in progress.
+      With mid_step, it waits up to a second for a drawn place in the server's code; only in the simulator.
+    - `period_s` and `delay_ms`, for glitches: how often each place in the code is hit, and for how long at most.
     - `room_bytes`: the space left on a full disk, or the memory left.
     - `skew_ms`: the error of a clock, in either direction.
     - `drop_share` and the like: shares of the frames on a mangled link, or of packets.
@@ -146,7 +149,7 @@ def read_fault(reader: TableReader, nodes: Sequence[str], archive: ArchiveShape,
         delay_ms=reader.number("delay_ms", 100.0, 1.0, 10_000),
         delay_jitter_ms=reader.number("delay_jitter_ms", 20.0, 0.0, 10_000),
         period_s=reader.number("period_s", 0.4, 0.05, 60.0),
-        when=reader.choice("when", "at_once", ("at_once", "mid_write")),
+        when=reader.choice("when", "at_once", ("at_once", "mid_write", "mid_step")),
         room_bytes=reader.integer("room_bytes", 20_000, 0, 2**40),
         skew_ms=reader.number("skew_ms", 60_000.0, -SKEW_MS_MAX, SKEW_MS_MAX),
         drop_share=reader.number("drop_share", 0.05, 0.0, 1.0),

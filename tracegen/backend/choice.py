@@ -54,6 +54,7 @@ def _lacking(backend: str, scenario: Scenario) -> list[str]:
     simulated = {
         "small limits": scenario.cluster.limits == "small",
         "a rotten log": any(fault.table == "log" for fault in scenario.faults),
+        "mid_step": any(fault.when == "mid_step" for fault in scenario.faults),
         "a later code": scenario.cluster.later_code != "same",
         "a drill": scenario.cluster.drill not in ("none", "catalog"),
         "a look into the nodes": any(step in scenario.cluster.changes for step in _LOOKING_STEPS),

@@ -3,7 +3,8 @@
 import asyncio
 import random
 from collections.abc import Awaitable, Callable
-from typing import Final
+from contextlib import suppress
+from typing import Final, cast
 
 import msgspec
 
@@ -29,6 +30,8 @@ from tracegen.nemesis.disk_restored import DiskRestored
 from tracegen.nemesis.drop import Drop
 from tracegen.nemesis.face import Nemesis, Scene, Seen
 from tracegen.nemesis.flap import Flap
+from tracegen.nemesis.glitches import Glitches
+from tracegen.nemesis.powers import SimulatedCluster
 from tracegen.nemesis.half_open import HalfOpen
 from tracegen.nemesis.kill import Kill
 from tracegen.nemesis.loss import Loss
@@ -67,6 +70,7 @@ NEMESES: Final[dict[str, Callable[[], Nemesis]]] = {
     "memory_limit": MemoryLimit,
     "mangle": Mangle,
     "half_open": HalfOpen,
+    "glitches": Glitches,
     "archive_down": ArchiveDown,
     "archive_slow": ArchiveSlow,
     "archive_throttle": ArchiveThrottle,
@@ -77,6 +81,8 @@ NEMESES: Final[dict[str, Callable[[], Nemesis]]] = {
 }
 MID_WRITE_PATIENCE_S: Final = 2.0
 MID_WRITE_S: Final = (0.001, 0.012)  # from the client's first byte to the middle of the write
+MID_STEP_PATIENCE_S: Final = 1.0
+MID_STEP_PERIOD_S: Final = 10.0  # with dozens of wait points in use, one is drawn well within that patience
 
 
 class Injection(msgspec.Struct, frozen=True, kw_only=True):
@@ -114,6 +120,8 @@ async def inject(
             broken_links = links(fault.spec, hit, cluster.nodes)
         if fault.spec.when == "mid_write":
             note = await _await_write(hit[0], recorder, fault.seed)
+        elif fault.spec.when == "mid_step":
+            await _await_step(cast(SimulatedCluster, cluster), fault.seed)
     except HarnessError as error:
         now_us = recorder.clock.now_us()
         return _injection(fault, hit, broken_links, now_us, now_us, Seen(False, str(error))), None
@@ -154,6 +162,13 @@ async def _await_write(node: str, recorder: Recorder, seed: str) -> str:
     after_s = random.Random(f"{seed}/mid_write").uniform(*MID_WRITE_S)
     await asyncio.sleep(after_s)
     return f"; struck {after_s * 1000:.0f} ms after a write to {node} began"
+
+
+async def _await_step(cluster: SimulatedCluster, seed: str) -> None:
+    """Wait until some node is at a drawn place in its code: the target is then that node, or one that it may call."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(MID_STEP_PATIENCE_S):
+            await cluster.glitching.wait_point(cluster.nodes, MID_STEP_PERIOD_S, f"{seed}/mid_step")
 
 
 def _injection(

@@ -4,6 +4,7 @@ An ability is a method of the cluster. A nemesis that needs a missing one raises
 what each backend supports.
 """
 
+from collections.abc import Collection
 from typing import Final, Protocol, cast
 
 from tracegen.backend.face import Cluster
@@ -72,6 +73,17 @@ class Frames(Protocol):
         ...
 
 
+class Glitching(Protocol):
+    """Faults at the places in the code where tasks of these `nodes` wait. Each place is drawn once in `period_s`."""
+
+    async def run(self, nodes: Collection[str], period_s: float, longest_s: float, end_s: float, seed: str) -> int:
+        """Cause glitches of up to `longest_s` until `end_s` on the loop's clock. Returns how many hit a call."""
+        ...
+
+    async def wait_point(self, nodes: Collection[str], period_s: float, seed: str) -> None:
+        """Returns at the instant at which a place is drawn."""
+
+
 class WithFillableDisks(Cluster, Protocol):
     """A cluster whose disks can be filled up."""
 
@@ -137,6 +149,9 @@ class WithLossyLinks(Cluster, Protocol):
 
 class SimulatedCluster(WithClocks, WithPower, WithBadSectors, Protocol):
     """A simulated cluster, which offers everything."""
+
+    @property
+    def glitching(self) -> Glitching: ...
 
     def disk(self, node: str) -> Disk: ...
 

@@ -33,6 +33,7 @@ _BROKEN: Final = {
     "clock_jump": "has its clock jump",
     "clock_skew": "has a clock that goes wrong",
     "mangle": "has links that lose, double, alter and reorder",
+    "glitches": "has single calls that are late or fail",
     "half_open": "has connections that are half open",
 }
 _HOW: Final = {False: "", True: " as parts"}

@@ -21,6 +21,7 @@ from tracegen.archive.face import Change, Existing, Held, Outage, Way
 from tracegen.backend.face import Crossing
 from tracegen.backend.sim.boto import Fields, Request, SimClient
 from tracegen.backend.sim.doors import SimClock
+from tracegen.backend.sim.glitch import Kind, glitch_of_call
 from tracegen.backend.sim.loop import SimLoop
 from tracegen.backend.sim.shelf import Failure, Shelf, generation_of, sha256_of
 
@@ -155,7 +156,7 @@ class SimBucket:
         slow_s = self._draw.random() * self.faults.slow_s
         if slow_s:
             self.done["slow"] += 1
-        slow_s += self._slow_s_of_way(name)
+        slow_s += self._slow_s_of_way(name) + asked.held_s("late_call")
         self._later(slow_s, request.size_bytes, lambda: self._arrive(asked))
         return asked.answered
 
@@ -169,6 +170,8 @@ class SimBucket:
             fate = _Fate(False, Failure(403, "AccessDenied"))
         elif asked.key in self.failing_keys:
             fate = _Fate(False, Failure(500, "InternalError"))
+        elif asked.glitch and asked.glitch.kind in ("failed_call", "lost_answer"):
+            fate = _Fate(asked.glitch.kind == "lost_answer", Failure())
         else:
             fate = self._draw_fate_of_way(asked) or fate
         if fate.late_s:
@@ -204,7 +207,7 @@ class SimBucket:
             if asked.operation in WRITES:
                 self.on_change()
         size_bytes = answer["ContentLength"] if "Body" in answer else 0
-        self._later(0.0, size_bytes, lambda: self._leave(asked, error or answer, fate.is_silent))
+        self._later(asked.held_s("late_answer"), size_bytes, lambda: self._leave(asked, error or answer, fate.is_silent))
 
     def _leave(self, asked: "_Asked", reply: Fields | Failure, is_silent: bool) -> None:
         self.in_flight -= 1
@@ -314,6 +317,11 @@ class _Asked:
         self.operation, self.step, self.key, _ = request
         self.answered = answered
         self.at_s = at_s
+        self.glitch = glitch_of_call(at_s)
+
+    def held_s(self, kind: Kind) -> float:
+        """For how long a glitch of this kind holds it back."""
+        return self.glitch.until_s - self.at_s if self.glitch and self.glitch.kind == kind else 0.0
 
     def settle(self, reply: Fields | Failure) -> None:
         # a failure is passed as a value: if nobody awaits the future, an exception would be logged as never retrieved

@@ -31,6 +31,7 @@ from tracegen.backend.sim.connection import SimConnection
 from tracegen.backend.sim.detector_drill import DetectorDrill
 from tracegen.backend.sim.disks import SimDisks
 from tracegen.backend.sim.doors import EPOCH_MS
+from tracegen.backend.sim.glitching import Glitching
 from tracegen.backend.sim.logs import quiet_logs
 from tracegen.backend.sim.loop import Owner, SimLoop
 from tracegen.backend.sim.membership_drill import MembershipDrill
@@ -163,6 +164,7 @@ class SimCluster:
             self._problems.append(f"the replication factor is {shape.factor}, and a slot is on {', '.join(wrong)}")
         self._disks = {node.node_id: self._made(node, seed) for node in settings.nodes}
         self._databases = {node.node_id: self._databases_of(node) for node in settings.nodes}
+        self.glitching = Glitching(loop, {name: self.numbered_disks(name).values() for name in self._names})
         self._lost_registers: set[str] = set()
         self._copied_ms: dict[str, int] = {}
         self._ends_ms: list[tuple[str, int]] = []

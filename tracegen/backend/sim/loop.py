@@ -18,6 +18,8 @@ from math import inf, nextafter
 from pathlib import Path
 from typing import Any, Final
 
+from tracegen.backend.sim.glitch import Glitch, glitch_of_call
+
 OWNER: Final[contextvars.ContextVar["Owner | None"]] = contextvars.ContextVar("owner", default=None)
 CLOSE_TRIES: Final = 8
 TASKS_KEPT: Final = 200
@@ -128,6 +130,11 @@ class _Work:
             self._deliver(self._future, result, None)
 
 
+def _on_full_disks(glitch: Glitch, func: Callable[..., Any], *args: Any) -> Any:
+    with glitch.full_disks():
+        return func(*args)
+
+
 def _settle(future: "asyncio.Future[Any]", result: Any, error: Exception | None) -> None:
     if future.cancelled():
         return
@@ -152,6 +159,8 @@ class SimLoop(asyncio.BaseEventLoop):
         self.latency: Latency = lambda _: 0.0
         self.lateness: Latency = lambda _: 0.0
         """How long after the work its result arrives. Meanwhile the thread may begin the next work."""
+        self.on_wait: list[Callable[[str], None]] = []
+        """Called with a node's name whenever a task of it begins to wait for something other than time."""
         self._now_s = 0.0
         self._ready: deque[SimHandle] = deque()
         # the number comes before the handle, so that callbacks due at the same time run in the order of their
@@ -219,6 +228,12 @@ class SimLoop(asyncio.BaseEventLoop):
     ) -> SimHandle:
         return self.call_at(self._now_s + delay, callback, *args, context=context)
 
+    def create_future(self) -> "asyncio.Future[Any]":
+        if self.on_wait and (owner := OWNER.get()) is not None:
+            for notify in self.on_wait:
+                notify(owner.name)
+        return asyncio.Future(loop=self)
+
     def create_task(
         self, coro: Any, *, name: object = None, context: contextvars.Context | None = None
     ) -> "asyncio.Task[Any]":
@@ -234,18 +249,27 @@ class SimLoop(asyncio.BaseEventLoop):
     ) -> Any:
         """Run `func` at one instant, after its simulated duration. An executor does one thing at a time.
 
-        The results of one executor arrive in order, perhaps late.
+        The results of one executor arrive in order, perhaps late. Only work that a glitch has hit is overtaken, if
+        the executor has another thread.
         """
         owner = OWNER.get()
         future = self.create_future()
-        end_s = self._now_s + self.latency(owner)
+        end_s, held_until_s = self._now_s + self.latency(owner), 0.0
+        if glitch := glitch_of_call(self._now_s):
+            executor = executor if getattr(executor, "_max_workers", 1) == 1 else None
+            if glitch.kind == "late_call":
+                end_s = max(end_s, glitch.until_s)
+            elif glitch.kind == "failed_call":
+                func = functools.partial(_on_full_disks, glitch, func)
+            else:
+                held_until_s = glitch.until_s
         if executor is not None:
             if id(executor) not in self._free_at_s:
                 self._executors.append(executor)  # kept alive, so that its id is not reused
             end_s = max(end_s, self._free_at_s.get(id(executor), 0.0))
             self._free_at_s[id(executor)] = end_s
 
-        deliver = functools.partial(self._deliver, None if executor is None else id(executor), owner)
+        deliver = functools.partial(self._deliver, None if executor is None else id(executor), owner, held_until_s)
         work = _Work(owner, future, func, args, deliver)
         if owner is not None:
             owner.working.append(work)
@@ -256,11 +280,12 @@ class SimLoop(asyncio.BaseEventLoop):
         self,
         executor: int | None,
         owner: Owner | None,
+        held_until_s: float,
         future: "asyncio.Future[Any]",
         result: Any,
         error: Exception | None,
     ) -> None:
-        at_s = self._now_s + self.lateness(owner)
+        at_s = max(self._now_s + self.lateness(owner), held_until_s)
         if executor is not None:
             before_s = self._delivered_at_s.get(executor, -1.0)
             if at_s <= before_s:  # two at the same time could change places
@@ -276,7 +301,7 @@ class SimLoop(asyncio.BaseEventLoop):
         if seconds <= 0:
             await asyncio.sleep(0)
             return
-        woken = self.create_future()
+        woken: asyncio.Future[None] = asyncio.Future(loop=self)
         self.call_later(seconds, _wake, woken)
         await woken
 

@@ -17,6 +17,7 @@ from impl.cluster.handshake import overheard
 from impl.cluster.seal import Seal
 from impl.cluster.secret import Secret
 from impl.cluster.wire import HEADER, RECORD, record
+from tracegen.backend.sim.glitch import Glitch, glitch_of_call
 from tracegen.backend.sim.loop import SimLoop
 
 SWITCHING: Final = b"HTTP/1.1 101 "
@@ -30,6 +31,7 @@ WINDOW_BYTES: Final = 32 * 1024
 """With more than this on its way, the sender of a part must wait."""
 SPLIT_EVERY: Final = 7
 """One in this many deliveries arrives in two pieces, as TCP knows no messages."""
+RESET_AFTER_S: Final = {"failed_call": 0.0, "lost_answer": 0.02}
 
 Accept = Callable[[Upgraded, asyncio.Transport, bytes], None]
 
@@ -301,6 +303,8 @@ class SimNetwork:
         if end.is_half_open:
             self._vanish(end, way, data)
             return
+        if glitch := glitch_of_call(self._loop.time(), way.target):
+            self._disturb(end, glitch)
         way.passed_bytes += len(data)
         sealed = end.other.seal is not None and not data.startswith(SWITCHING)
         if sealed and (way.drop or way.double or way.overtake or way.alter) and len(data) > RECORD.size:
@@ -385,6 +389,13 @@ class SimNetwork:
             end.arrive(bytes(sealed))
 
         self._loop.call_at(max(at_s, end.confirmed_s), arrive, context=end.context)
+
+    def _disturb(self, end: Stream, glitch: Glitch) -> None:
+        """Hold back what is sent at this end or what comes back, and perhaps reset the connection before it arrives."""
+        (end if glitch.kind.endswith("call") else end.other).in_order_s(glitch.until_s)
+        if (reset_s := RESET_AFTER_S.get(glitch.kind)) is not None:
+            for each in (end, end.other):
+                self._loop.call_later(reset_s, each.lose, ConnectionResetError("a glitch"), context=each.context)
 
     def _vanish(self, end: Stream, way: Way, data: bytes) -> None:
         """Bytes for an end that no longer exists: a machine answers with a reset, unless it is down."""
