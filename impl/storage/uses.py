@@ -70,6 +70,15 @@ class Uses:
                 if not self._holds[part]:
                     del self._holds[part]
 
+    def forget_gone(self, slots: Collection[int], present: Collection[Part]) -> None:
+        """Forget the unused parts of these slots that are not present, or they would fill the list for good.
+
+        A file may go without being collected: a rotten one is moved aside, and a temporary one is renamed.
+        """
+        with self._lock:
+            for part in [each for each in self._unused_since_s if each[0] in slots and each not in present]:
+                del self._unused_since_s[part]
+
     def seen(self, named: Iterable[Part], unused: Collection[Part], now_s: float) -> Mapping[Part, float]:
         """Record that no known head names the parts in `unused`; returns since when each has been unused.
 

@@ -167,6 +167,7 @@ class GarbageCollector(Collector):
             )
 
     async def _judge(self, slots: frozenset[int], present: set[Part]) -> None:
+        self._parts.uses.forget_gone(slots, present)
         unused = set(present)
         missing: dict[Part, PartRef] = {}
         self._unreadable -= slots
