@@ -207,7 +207,9 @@ class SimBucket:
             if asked.operation in WRITES:
                 self.on_change()
         size_bytes = answer["ContentLength"] if "Body" in answer else 0
-        self._later(asked.held_s("late_answer"), size_bytes, lambda: self._leave(asked, error or answer, fate.is_silent))
+        self._later(
+            asked.held_s("late_answer"), size_bytes, lambda: self._leave(asked, error or answer, fate.is_silent)
+        )
 
     def _leave(self, asked: "_Asked", reply: Fields | Failure, is_silent: bool) -> None:
         self.in_flight -= 1

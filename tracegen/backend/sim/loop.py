@@ -67,12 +67,12 @@ class Owner:
 
 
 def _close(coroutine: Any) -> None:
+    """Not by `close`, which leaves the asynchronous generators that it waits in to the garbage collector."""
     for _ in range(CLOSE_TRIES):
         try:
-            coroutine.close()
-        except Exception:
-            continue  # it awaited again in a `finally`, or needed the event loop there
-        return
+            coroutine.throw(asyncio.CancelledError())  # returns if it awaits again in a `finally`
+        except (Exception, asyncio.CancelledError):
+            return
 
 
 class Stuck(Exception):
