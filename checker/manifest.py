@@ -177,7 +177,8 @@ class Answers(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     field `known_by`. A read is answered after a `read`, or after the acknowledgement of a proposal whose operation is
     `reading`. A page of a list is answered after a `list`. The other fields have the same names as in histories. The
     system itself writes to paths that begin with `internal`, if that is given; clients write to all others. With one of
-    the `acceptances`, a replica stores a write, so that it may still take effect.
+    the `acceptances`, a replica stores a write, so that it may still take effect. A write-through is answered after
+    `archived`.
     """
 
     proposals: tuple[str, ...]
@@ -188,6 +189,7 @@ class Answers(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     list: str | None = None
     internal: str | None = None
     acceptances: tuple[str, ...] = ()
+    archived: str | None = None
     scans: Scans | None = None
 
 

@@ -40,7 +40,7 @@ class Operation(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     `parts` is the number of parts in which a body was uploaded, 0 if in one piece. `used_id` is the write id of an
     earlier write, if this one was sent under it; `is_id_traced` says whether the traces have write ids as clients send
-    them.
+    them. `request` is the id under which the nodes that it was sent to (`node`, and any in `tried`) trace its events.
 
     `after` is the number of the client's previous operation, 0 for its first. If it is given, the client did one thing
     at a time, and none of its lines may be missing.
@@ -77,6 +77,8 @@ class Operation(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     parts: int = 0
     used_id: str = ""
     is_id_traced: bool = True
+    request: str = ""
+    tried: tuple[str, ...] = ()
     after: int | None = None
 
     @property

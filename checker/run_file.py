@@ -16,10 +16,17 @@ INSTALLED: Final = Path(__file__).resolve().parent.parent
 
 
 class ArchiveKeys(msgspec.Struct, frozen=True):
-    """A key in the archive is `prefix` followed by a path. Only paths that begin with `paths` are checked."""
+    """A key in the archive is `prefix` followed by a path. Only paths that begin with `paths` are checked.
+
+    `modes` has the archive mode of the paths with each prefix; the longest one counts.
+    """
 
     prefix: str
     paths: str
+    modes: dict[str, str] = {}
+
+    def mode_of(self, path: str) -> str | None:
+        return self.modes.get(max(filter(path.startswith, self.modes), key=len, default=""))
 
 
 class RunFile(msgspec.Struct, frozen=True):
@@ -42,6 +49,7 @@ class RunFile(msgspec.Struct, frozen=True):
     problems: list[str] = []
     unchecked: list[str] = []
     operations: dict[str, int] = {}
+    replication: dict[str, int] = {}
     clients: dict[str, int] = {}
     stopped: list[str] = []
     final_readers: list[str] = []

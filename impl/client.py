@@ -23,3 +23,13 @@ CLIENT: Final[ContextVar[Client]] = ContextVar("client", default=Client())  # no
 def is_account(name: str) -> None:
     """Record that the current request belongs to this account."""
     CLIENT.set(Client(CLIENT.get().address, name))
+
+
+class ClientRequest(msgspec.Struct):
+    """A request to which its client has given an id, for traces. Tasks that it has started may outlive it."""
+
+    id: str
+    is_answered: bool = False
+
+
+CLIENT_REQUEST: Final[ContextVar[ClientRequest | None]] = ContextVar("client_request", default=None)

@@ -21,6 +21,7 @@ from typing import Final, Protocol
 import msgspec
 import structlog
 
+from impl.client import CLIENT_REQUEST
 from impl.doors import Disk, RealDisk
 from impl.errors import ConfigError
 from impl.model import Register
@@ -118,7 +119,10 @@ class FileTrace:
         self.flush()
 
     def emit(self, event: events.TraceEvent) -> str:
-        event_id = self._writer.add(_encode(event), self._now_ms())
+        encoded = _encode(event)
+        if (request := CLIENT_REQUEST.get()) and not request.is_answered and isinstance(event, events.OF_REQUESTS):
+            encoded = b'{"request":%b,%b' % (_encode(request.id), encoded[1:])
+        event_id = self._writer.add(encoded, self._now_ms())
         if (on_event := ON_EVENT.get()) is not None:
             on_event(event, event_id)
         return event_id

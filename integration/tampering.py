@@ -24,7 +24,7 @@ import msgspec
 from checker.causes import CauseRules
 from checker.errors import CannotCheck
 from checker.history.models import Recorded, generations
-from checker.history.served import DECIDED
+from checker.history.traced import DECIDED
 from checker.load import load
 from checker.operations import HISTORY
 from checker.order import linear_extension

@@ -50,7 +50,7 @@ class Operation(msgspec.Struct, frozen=True, kw_only=True):
     sent, "" for its own.
 
     `used_id` is the id of an earlier write that was reused for this one, "" for its own. `is_id_traced`: do the nodes'
-    traces have write ids as clients send them?
+    traces have write ids as clients send them? `request` is the id under which they have its events.
 
     `note` is the user metadata written or read; `modified` is the Last-Modified header of a get.
 
@@ -94,6 +94,7 @@ class Operation(msgspec.Struct, frozen=True, kw_only=True):
     like: str = ""
     used_id: str = ""
     is_id_traced: bool = True
+    request: str = ""
     listed: list[tuple[str, str]] | None = None
     versions: list[ListedVersion] | None = None
     after: int = 0

@@ -255,7 +255,8 @@ class _Run:
 
     def check_archive_writes(self, places: RunPlaces) -> None:
         """Compare the writes that reached the archive with the nodes' traces, which must be complete."""
-        self._archive_keys = ArchiveKeys(KEY_PREFIX, self._scenario.key_prefix)
+        modes = {"": self._scenario.archive.mode} | {rule.prefix: rule.mode for rule in self._scenario.archive.rules}
+        self._archive_keys = ArchiveKeys(KEY_PREFIX, self._scenario.key_prefix, modes)
         self._problems += archive.check(places.root, self._archive_keys)
         if self._clocks_are_right:
             events = archive.archive_events(places.traces)

@@ -27,8 +27,9 @@ skipped then need no maker (forgetting.py).
 The modules: generations.py collects what is known, makers.py decides which write made what, order.py checks the
 inequality, and preconditions.py, versions.py and lists.py check what follows from it. clients.py checks each client by
 itself, rewrites.py finds what nodes wrote by themselves, served.py compares the answers with the nodes' traces,
-contents.py what reads returned with what was proposed, scans.py what replicas answered to lists with what they had
-accepted, and archive.py what arrived at the archive with what nodes sent.
+requests.py what nodes did for each request with its outcome, contents.py what reads returned with what was proposed,
+scans.py what replicas answered to lists with what they had accepted, and archive.py what arrived at the archive with
+what nodes sent.
 """
 
 from bisect import bisect_left, bisect_right
@@ -38,7 +39,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Final
 
-from checker.history import clients, lists, makers, preconditions, scans, served, versions
+from checker.history import clients, lists, makers, preconditions, requests, scans, served, versions
 from checker.history.forgetting import NOTHING, Forgotten, forgotten, understood
 from checker.history.generations import Known
 from checker.history.order import Order
@@ -46,15 +47,20 @@ from checker.history.rewrites import rewrites
 from checker.history.traced import Served
 from checker.manifest import Answers
 from checker.operations import Operation, read_operations
+from checker.run_file import RunFile
 from checker.verdict import HistoryFault
 
+NO_RUN_FILE: Final = RunFile()
 FAULTS_A_PATH_MAX: Final = 8
 LIST_PAGE: Final = 1000
 """A list of this length may have ended before the last path."""
 
 
 def check(
-    run: Path, answers: Answers | None = None, operations: Sequence[Operation] | None = None
+    run: Path,
+    answers: Answers | None = None,
+    operations: Sequence[Operation] | None = None,
+    about: RunFile = NO_RUN_FILE,
 ) -> list[HistoryFault]:
     """Judge a run's history.ndjson, or its operations if they have already been read. Raises CannotCheck.
 
@@ -68,7 +74,16 @@ def check(
     traced = Served(run, answers)
     faults = clients.check(operations)
     faults += check_operations([*operations, *rewrites(traced, operations)], forgotten(run))
-    return faults + scanned + served.check(traced, operations, answers)
+    faults += scanned + served.check(traced, operations, answers)
+    return [*faults, *requests.check(traced, operations, answers, about.archive), *_check_replication(traced, about)]
+
+
+def _check_replication(traced: Served, about: RunFile) -> Iterator[HistoryFault]:
+    """A replay takes replicas and quorums from the traces. They may change during a run, but begin as configured."""
+    factor, quorum = about.replication.get("factor"), about.replication.get("min_write_replicas")
+    if about.replication and traced.replication and (factor, quorum) not in traced.replication:
+        text = f"run.json has {factor} replicas with a write quorum of {quorum}, but no read in the traces has"
+        yield HistoryFault(key="", rule="served", text=text)
 
 
 def unjudged(operations: Sequence[Operation], answers: Answers | None) -> Iterator[str]:
@@ -88,7 +103,9 @@ def unjudged(operations: Sequence[Operation], answers: Answers | None) -> Iterat
     errors = sum(each.outcome == "failed" and not served.is_looked_for(each) for each in operations if each.node)
     if errors:
         yield f"{errors:,} of {answered:,} answers are errors that need no event, so none was looked for"
-    without_id = sum(operation.is_write and not operation.is_id_traced for operation in operations)
+    without_id = sum(
+        operation.is_write and not (operation.is_id_traced or operation.request) for operation in operations
+    )
     if without_id:
         yield (
             f"{without_id:,} writes have other ids in the traces, so they were looked for by generation, and the "

@@ -10,7 +10,8 @@ list by S3 is assembled from pages: everything that it shows must be on them, an
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from itertools import pairwise
+from itertools import groupby, pairwise
+from operator import attrgetter
 
 from checker.history.generations import NULL_VERSION
 from checker.history.traced import Item, Page, Served
@@ -32,10 +33,11 @@ def check(served: Served, lists: Sequence[Operation], spans: Spans) -> Iterator[
     for (after, before), operation in sorted(((spans(each), each) for each in lists), key=lambda each: each[0][::-1]):
         pages = {
             place: page
-            for place, page in served.pages.get(operation.node, ())
+            for place, page in served.pages.get((operation.node, operation.request), ())
             if after < place < before and page.prefix.startswith(operation.path)
         }
-        wrong = _out_of_order(operation) or _unexplained(operation, pages, contents) or _left_out(operation, pages)
+        wrong = _out_of_order(operation) or _unexplained(operation, pages, contents)
+        wrong = wrong or _left_out(operation, pages) or _reordered(operation, pages)
         if wrong:
             yield _fault(operation, wrong)
         elif operation.paths is not None:
@@ -54,7 +56,7 @@ def _fault(operation: Operation, wrong: str) -> HistoryFault:
 
 
 def _check_pages(served: Served) -> Iterator[HistoryFault]:
-    pages = [(node, item) for node, own in served.pages.items() for _, page in own for item in page.items]
+    pages = [(node, item) for (node, _), own in served.pages.items() for _, page in own for item in page.items]
     if not pages:
         return
     listed = {item[0] for _, item in pages}
@@ -130,6 +132,17 @@ def _left_out(operation: Operation, pages: Mapping[int, Page]) -> str:
         ):
             what = item.path if lacks_object else f"a version of {item.path}"
             return f"{what} is left out, though all pages in the trace of {operation.node} at that time have it"
+    return ""
+
+
+def _reordered(operation: Operation, pages: Mapping[int, Page]) -> str:
+    """The null version has no number to be sorted by. If a path did not change between pages, they have the order."""
+    for path, own in groupby(operation.versions or (), attrgetter("path")):
+        listed = [each.version for each in own]
+        traced = {item.versions for page in pages.values() for item in page.items if item.path == path}
+        is_whole = len(traced) == 1 and set(listed) == set(*traced)
+        if NULL_VERSION in listed and is_whole and tuple(reversed(listed)) not in traced:
+            return f"{path} is listed with the versions {listed}, and no page has them so"
     return ""
 
 

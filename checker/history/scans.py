@@ -14,7 +14,7 @@ may be: that depends on what was found when the replicas were asked for them.
 
 from bisect import bisect_left, bisect_right, insort
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from functools import cache, reduce
 from operator import xor
 from pathlib import Path
@@ -64,6 +64,7 @@ class _Line(msgspec.Struct, gc=False):
 class _Merged(NamedTuple):
     """An answer that became part of a page, and the paths of objects that it had, with their hashes."""
 
+    node: str
     answer: _Line
     objects: Mapping[str, int]
 
@@ -120,6 +121,7 @@ def check(run: Path, scans: Scans, page: str | None = None, internal: str | None
     decode = _decoder(scans.stamp)
     pages: list[tuple[str, _Line]] = []
     merged: dict[str, _Merged] = {}
+    deleted: set[str] = set()
     files: defaultdict[str, list[tuple[int, Path]]] = defaultdict(list)
     for file in run.glob("traces/*.ndjson"):
         node, _, incarnation = file.stem.rpartition(".")
@@ -131,11 +133,12 @@ def check(run: Path, scans: Scans, page: str | None = None, internal: str | None
             text = file.read_bytes()
             lines = [_read(file, text, start, line, decode) for start, line in lines_of(text, names)]
             back = [(line.disk, line.commit) for line in lines if line.event == scans.back]
+            deleted.update(line.path for line in lines if line.deleted)
             pages += [(node, line) for line in lines if line.event == page]
             for answer, found in _in_order(lines, disks, scans):
                 shown = {path: digest for path, digest, _ in found}
                 objects = {path: digest for path, digest, is_marker in found if not is_marker}
-                merged[f"{file.stem}.{answer.seq}"] = _Merged(answer, objects)
+                merged[f"{file.stem}.{answer.seq}"] = _Merged(node, answer, objects)
                 as_of = dict(answer.as_of)
                 is_early = any(as_of.get(disk, commit) < commit for disk, commit in back)
                 wrong = "before it had caught up with what it lost" if is_early else _difference(answer, shown)
@@ -143,21 +146,28 @@ def check(run: Path, scans: Scans, page: str | None = None, internal: str | None
                     subject = f"{node} answered a list with {answer.count} paths ({file.stem}.{answer.seq})"
                     yield HistoryFault(key=answer.prefix, rule="scanned", text=f"{subject}, {wrong}")
     for node, line in pages:
-        missing = _left_out(line, [merged[cause] for cause in line.cause if cause in merged], internal)
+        answers = [merged[cause] for cause in line.cause if cause in merged]
+        missing = _left_out(line, answers, internal, node, deleted)
         if missing is not None:
             wrong = f"{node} left {missing} out of a page, though all answers that it was merged from had it alike"
             yield HistoryFault(key=missing, rule="merged", text=wrong)
 
 
-def _left_out(page: _Line, answers: Sequence[_Merged], internal: str | None) -> str | None:
-    """The first path that is missing on a page, though all answers that cover it have it alike."""
+def _left_out(
+    page: _Line, answers: Sequence[_Merged], internal: str | None, node: str, deleted: Set[str]
+) -> str | None:
+    """The first path that is missing on a node's page, though all answers that cover it have it alike.
+
+    Without its own answer, the node may have to ask for the heads again, and find one of the paths `deleted` by then.
+    """
     listed = {item[0] for item in page.items}
     for path in sorted({path for each in answers for path in each.objects} - listed):
         is_on_page = (page.after is None or path > page.after) and (page.next_after is None or path <= page.next_after)
         if not is_on_page or (internal and path.startswith(internal)):
             continue
         covering = [each for each in answers if _covers(each.answer, path)]
-        if len({each.objects.get(path) for each in covering}) == 1:
+        may_be_gone = path in deleted and all(each.node != node for each in covering)
+        if len({each.objects.get(path) for each in covering}) == 1 and not may_be_gone:
             return path
     return None
 

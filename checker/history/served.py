@@ -12,7 +12,7 @@ both together show that the answers reflect what the nodes did. So
     a read has an event at the node that answered, at the generation in the answer, which it shares with no other read,
     and what it returned was proposed as that generation.
 
-The section `answers` of the manifest names these events.
+The section `answers` of the manifest names these events. They must have the operation's request id, if it has one.
 
 When did the event happen? The nodes' clocks may be wrong, so they are not used. The order of a node's own lines is
 reliable: an operation's event comes after those of all operations that had returned before it was invoked, and before
@@ -21,14 +21,14 @@ those of all that were invoked after it returned.
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from heapq import heappop, heappush
 from itertools import chain
 from typing import Final
 
 from checker.history import contents, pages
-from checker.history.generations import CONFLICT, GONE, NEVER_WRITTEN, NULL_VERSION, PRECONDITION_FAILED
-from checker.history.traced import Acknowledged, Served, TracedEvent
+from checker.history.generations import NULL_VERSION, PRECONDITION_FAILED
+from checker.history.traced import DECIDED, OPERATIONS, Acknowledged, Served, TracedEvent, unserved
 from checker.manifest import Answers
 from checker.operations import Operation
 from checker.verdict import HistoryFault
@@ -37,17 +37,7 @@ _NEVER: Final = 1 << 62
 Span = tuple[int, int]
 """The first and the last event that may be an operation's own: a write may be sent, and acknowledged, several times."""
 
-
-OPERATIONS: Final = {"copy": "put", "tag": "amend"}
-"""The names of clients' operations in proposals, where they differ."""
 LISTS: Final = ("list", "list_versions")
-DECIDED: Final[dict[int | None, tuple[str, ...]]] = {
-    NEVER_WRITTEN: ("unchanged",),
-    GONE: ("unchanged",),
-    CONFLICT: ("refused", "replayed"),
-    PRECONDITION_FAILED: ("refused",),
-}
-"""Statuses of writes that failed because of what the replicas agreed that they found, and the outcomes behind each."""
 
 
 def check(served: Served, operations: Sequence[Operation], answers: Answers) -> list[HistoryFault]:
@@ -73,16 +63,15 @@ def check(served: Served, operations: Sequence[Operation], answers: Answers) -> 
         faults += _check_times(windows[node], own_writes)
     for write in decided:
         faults += _check_acknowledged(served, write, windows[write.node])
-    faults += _check_failed_without_id(served, all_writes, windows)
     for write in filter(_is_refusal_without_id, writes):
         faults += _check_refusal(served, write, windows[write.node])
-    reads: defaultdict[tuple[str, str], list[Operation]] = defaultdict(list)
+    reads: defaultdict[tuple[str, str, str], list[Operation]] = defaultdict(list)
     for operation in judged:
         if operation.kind == "get" and operation.outcome == "ok":
-            reads[operation.node, operation.path].append(operation)
-    for (node, path), own in reads.items():
-        faults += _check_reads(served.reads.get((node, path), []), own, windows[node])
-    faults += (_fault(read, text) for read, text in contents.check(served, judged))
+            reads[operation.node, operation.path, operation.request].append(operation)
+    for key, own in reads.items():
+        faults += _check_reads(served.reads.get(key, []), own, windows[key[0]])
+    faults += (unserved(read, text) for read, text in contents.check(served, judged))
     if answers.list is not None:
         lists = [each for each in judged if each.kind in LISTS and each.outcome == "ok"]
         faults += pages.check(served, lists, lambda each: windows[each.node].of(each))
@@ -108,19 +97,19 @@ def _check_write(served: Served, write: Operation, found: Sequence[Acknowledged]
     """A decided write must match one of the attempts that its node acknowledged."""
     differences = [_differences(served, write, each) for each in found]
     if all(differences):
-        yield from (_fault(write, text) for text in differences[-1])
+        yield from (unserved(write, text) for text in differences[-1])
 
 
 def _check_acknowledged(served: Served, write: Operation, windows: "_Windows") -> Iterator[HistoryFault]:
     if not served.answered(write) and not _was_complete(served, write, windows):
         what = "it succeeded" if write.outcome == "ok" else f"it failed with status {write.status}"
-        yield _fault(write, f"{write.node} answered that {what}, but its trace acknowledges no such write")
+        yield unserved(write, f"{write.node} answered that {what}, but its trace acknowledges no such write")
 
 
 def _was_complete(served: Served, write: Operation, windows: "_Windows") -> bool:
     """May it be an upload that was already complete? The node finds that out by a read, and writes nothing."""
     generation, (after, before) = write.generation or 0, windows.of(write)
-    reads = served.reads.get((write.node, write.path), ())
+    reads = served.reads.get((write.node, write.path, write.request), ())
     is_read = any(found >= generation and after < place < before for place, found in reads)
     return write.parts > 0 and is_read and bool(_makers(served, write))
 
@@ -190,16 +179,16 @@ def _check_once(served: Served, writes: Sequence[Operation]) -> Iterator[History
         answered = {each.generation or 0 for each in own if each.outcome == "ok" and each.kind == "put"}
         generations = made[key] | answered
         if made[key] and len(generations) > 1 + sum(bool(each.used_id) for each in own):
-            yield _fault(own[0], f"it took effect more than once, as the generations {sorted(generations)}")
+            yield unserved(own[0], f"it took effect more than once, as the generations {sorted(generations)}")
 
 
 def _check_refusal(served: Served, write: Operation, windows: "_Windows") -> Iterator[HistoryFault]:
     """Without a write id to find it by, the node must at least have refused a write of the path, or read it."""
     after, before = windows.of(write)
-    key = write.node, write.path
+    key = write.node, write.path, write.request
     places = chain(served.refusals.get(key, ()), (place for place, _ in served.reads.get(key, ())))
     if not any(after < place < before for place in places):
-        yield _fault(write, f"{write.node} refused it, but its trace has no refusal or read of the path at that time")
+        yield unserved(write, f"{write.node} refused it, but its trace has no refusal or read of the path at that time")
 
 
 def _check_times(windows: "_Windows", writes: Sequence[tuple[Operation, Span]]) -> Iterator[HistoryFault]:
@@ -210,7 +199,7 @@ def _check_times(windows: "_Windows", writes: Sequence[tuple[Operation, Span]]) 
     for write, (_, last) in writes:
         after, _ = windows.of(write)
         if last <= after:
-            yield _fault(write, f"{write.node} answered, but its trace acknowledges the write at another time")
+            yield unserved(write, f"{write.node} answered, but its trace acknowledges the write at another time")
 
 
 def _check_unasked(served: Served, writes: Sequence[Operation], answers: Answers) -> Iterator[HistoryFault]:
@@ -249,40 +238,7 @@ def _check_failed(served: Served, writes: Sequence[Operation]) -> Iterator[Histo
             for found in served.writes.get((node, write.path, write.sent_id), ()):
                 if found.outcome == "applied":
                     text = f"it failed with status {write.status}, but {node} acknowledges it as {found.generation}"
-                    yield _fault(write, text)
-
-
-def _check_failed_without_id(
-    served: Served, writes: Sequence[Operation], windows: Mapping[str, "_Windows"]
-) -> Iterator[HistoryFault]:
-    """The same by elimination: while it waited, its node applied such a write, and no other client sent one.
-
-    Not for deletes: one that found nothing leaves no record, so a late attempt of it may still be applied.
-    """
-    failed = [each for each in writes if each.outcome == "failed" and not each.is_id_traced and each.kind != "delete"]
-    if not failed:
-        return
-    answered = {each.write_id for write in writes if write.outcome == "ok" for each in _makers(served, write)}
-    unknown = [write for write in writes if write.outcome == "unknown"]
-    for (node, _, write_id), acknowledged in served.writes.items():
-        for place, outcome, generation, proposal in () if write_id in answered else acknowledged:
-            if outcome != "applied" or any(_may_have_asked(write, proposal) for write in unknown):
-                continue
-            for write in (each for each in failed if each.node == node and _may_have_asked(each, proposal)):
-                after, before = windows[node].of(write)
-                if after < place < before:
-                    yield _fault(write, f"it failed with status {write.status}, but {node} applied it as {generation}")
-
-
-def _may_have_asked(write: Operation, proposal: TracedEvent) -> bool:
-    if (write.path, OPERATIONS.get(write.kind, write.kind)) != (proposal.path, proposal.operation):
-        return False
-    has_condition = (write.condition, write.condition_generation or 0) == (
-        proposal.condition,
-        proposal.condition_generation,
-    )
-    is_alike = has_condition and write.size_bytes in (None, proposal.size_bytes)
-    return write.kind == "tag" or is_alike
+                    yield unserved(write, text)
 
 
 def _check_given_up(served: Served, writes: Sequence[Operation]) -> Iterator[HistoryFault]:
@@ -290,7 +246,7 @@ def _check_given_up(served: Served, writes: Sequence[Operation]) -> Iterator[His
     excused = {write.sent_id for write in writes if write.outcome != "failed" or write.status in DECIDED}
     for write in (each for each in writes if each.is_id_traced and each.sent_id not in excused):
         if node := served.accepted.get((write.path, write.sent_id)):
-            yield _fault(write, f"it failed with status {write.status}, but {node} has stored it")
+            yield unserved(write, f"it failed with status {write.status}, but {node} has stored it")
 
 
 class _Windows:
@@ -335,10 +291,10 @@ def _check_reads(
     left = [read for generation, own in by_generation.items() for read in _unmatched(places[generation], own, windows)]
     for read in left:
         what = f"generation {read.generation}"
-        yield _fault(read, f"{read.node} answered, but its trace has no read of {what} at that time")
+        yield unserved(read, f"{read.node} answered, but its trace has no read of {what} at that time")
     if without and not left:
         for read in _unmatched(sorted(place for place, _ in events), reads, windows):
-            yield _fault(read, f"{read.node} answered, but its trace has too few reads of the path at that time")
+            yield unserved(read, f"{read.node} answered, but its trace has too few reads of the path at that time")
 
 
 def _unmatched(places: Sequence[int], reads: Sequence[Operation], windows: _Windows) -> list[Operation]:
@@ -356,12 +312,3 @@ def _unmatched(places: Sequence[int], reads: Sequence[Operation], windows: _Wind
             heappop(open_now)
     left += [number for _, number in open_now] + [number for _, _, number in waiting]
     return [reads[number] for number in sorted(left)]
-
-
-def _fault(operation: Operation, text: str) -> HistoryFault:
-    return HistoryFault(
-        key=operation.path,
-        rule="served",
-        text=f"{operation.id} ({operation.kind}): {text}",
-        operations=[operation.id],
-    )

@@ -7,14 +7,27 @@ import re
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from functools import cache, cached_property
+from itertools import chain
 from pathlib import Path
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
 
 from checker.errors import CannotCheck
+from checker.history.generations import CONFLICT, GONE, NEVER_WRITTEN, PRECONDITION_FAILED
 from checker.manifest import Answers
 from checker.operations import Operation
+from checker.verdict import HistoryFault
+
+OPERATIONS: Final = {"copy": "put", "tag": "amend"}
+"""The names of clients' operations in proposals, where they differ."""
+DECIDED: Final[dict[int | None, tuple[str, ...]]] = {
+    NEVER_WRITTEN: ("unchanged",),
+    GONE: ("unchanged",),
+    CONFLICT: ("refused", "replayed"),
+    PRECONDITION_FAILED: ("refused",),
+}
+"""Statuses of writes that failed because of what the replicas agreed that they found, and the outcomes behind each."""
 
 
 class Item(NamedTuple):
@@ -40,6 +53,9 @@ class TracedEvent(Protocol):
     """The fields of a trace line that are needed here. `known_by` links an acknowledgement to its proposal."""
 
     event: str
+    request: str
+    replicas: tuple[str, ...]
+    write_quorum: int
     path: str
     generation: int
     known_by: Hashable
@@ -68,6 +84,7 @@ class Acknowledged(NamedTuple):
     outcome: str
     generation: int
     proposal: TracedEvent
+    request: str
 
 
 class Served:
@@ -78,47 +95,68 @@ class Served:
         """By node, path and write id."""
         self.made: defaultdict[tuple[str, str, int], list[Acknowledged]] = defaultdict(list)
         """By node, path and generation."""
-        self.reads: defaultdict[tuple[str, str], list[tuple[int, int]]] = defaultdict(list)
-        """Place and generation, by node and path."""
-        self.pages: defaultdict[str, list[tuple[int, Page]]] = defaultdict(list)
-        """Place and page, by node."""
+        self.reads: defaultdict[tuple[str, str, str], list[tuple[int, int]]] = defaultdict(list)
+        """Place and generation, by node, path and request id."""
+        self.pages: defaultdict[tuple[str, str], list[tuple[int, Page]]] = defaultdict(list)
+        """Place and page, by node and request id."""
         self.nodes: set[str] = set()
         self.proposals: dict[tuple[str, Hashable], TracedEvent] = {}
         """By path and the value of `known_by`."""
         self.applied: defaultdict[tuple[str, int], list[TracedEvent]] = defaultdict(list)
         """The proposals to make a generation, by path and generation. At most one of each was chosen."""
-        self.refusals: defaultdict[tuple[str, str], list[int]] = defaultdict(list)
-        """The places of acknowledged refusals, by node and path."""
+        self.refusals: defaultdict[tuple[str, str, str], list[int]] = defaultdict(list)
+        """The places of acknowledged refusals, by node, path and request id."""
+        self.requests: defaultdict[str, list[tuple[str, TracedEvent]]] = defaultdict(list)
+        """The events with each request id, and their nodes."""
+        self.replication: set[tuple[int, int]] = set()
+        """The numbers of replicas and the write quorums that reads had."""
         self._run, self._answers = run, answers
-        proposals = self.proposals
-        applied: defaultdict[tuple[str, str | None], set[int]] = defaultdict(set)
+        self._join(self._read())
+
+    def _read(self) -> list[tuple[str, int, TracedEvent]]:
+        """Take in all events but the acknowledgements, which are returned."""
+        answers = self._answers
         acknowledged: list[tuple[str, int, TracedEvent]] = []
-        kinds = (*answers.proposals, answers.acknowledgement, answers.read, answers.list or answers.read)
-        for node, place, event in _events(run, answers, kinds):
+        kinds = (
+            *answers.proposals,
+            answers.acknowledgement,
+            answers.read,
+            *filter(None, (answers.list, answers.archived)),
+        )
+        for node, place, event in _events(self._run, answers, kinds):
             self.nodes.add(node)
+            if event.request:
+                self.requests[event.request].append((node, event))
             if event.event == answers.acknowledgement:
                 acknowledged.append((node, place, event))
             elif event.event == answers.read:
-                self.reads[node, event.path].append((place, event.generation))
+                self.reads[node, event.path, event.request].append((place, event.generation))
+                self.replication.add((len(event.replicas), event.write_quorum))
             elif event.event == answers.list:
                 page = Page(event.prefix, event.after, event.next_after, event.items)
-                self.pages[node].append((place, page))
-            else:
-                proposals[event.path, event.known_by] = event
+                self.pages[node, event.request].append((place, page))
+            elif event.event != answers.archived:
+                self.proposals[event.path, event.known_by] = event
                 if event.outcome == "applied":
-                    applied[event.path, event.write_id].add(event.generation)
                     self.applied[event.path, event.generation].append(event)
+        return acknowledged
+
+    def _join(self, acknowledged: Sequence[tuple[str, int, TracedEvent]]) -> None:
+        """Take in each acknowledgement with its proposal."""
+        applied: defaultdict[tuple[str, str | None], set[int]] = defaultdict(set)
+        for each in chain.from_iterable(self.applied.values()):
+            applied[each.path, each.write_id].add(each.generation)
         for node, place, event in acknowledged:
-            proposal = proposals.get((event.path, event.known_by))
+            proposal = self.proposals.get((event.path, event.known_by))
             if proposal is None:
                 continue  # the replay refuses that
-            if proposal.operation == answers.reading:
-                self.reads[node, event.path].append((place, event.generation))
+            if proposal.operation == self._answers.reading:
+                self.reads[node, event.path, event.request].append((place, event.generation))
             else:
-                shown = Acknowledged(place, event.outcome, event.generation, proposal)
+                shown = Acknowledged(place, event.outcome, event.generation, proposal, event.request)
                 self.writes[node, event.path, proposal.write_id or ""].append(shown)
                 if event.outcome == "refused":
-                    self.refusals[node, event.path].append(place)
+                    self.refusals[node, event.path, event.request].append(place)
                     continue
                 generations = {event.generation}
                 if event.outcome == "unchanged":  # a delete that found nothing: the generation is that of other paths
@@ -137,8 +175,16 @@ class Served:
     def answered(self, write: Operation) -> Sequence[Acknowledged]:
         """What the node that answered acknowledged of this write: found by write id, or by the generation answered."""
         if write.is_id_traced:
-            return self.writes.get((write.node, write.path, write.sent_id), ())
-        return self.made.get((write.node, write.path, write.generation or 0), ())
+            found = self.writes.get((write.node, write.path, write.sent_id), ())
+        else:
+            found = self.made.get((write.node, write.path, write.generation or 0), ())
+        return [each for each in found if each.request == write.request]
+
+
+def unserved(operation: Operation, text: str) -> HistoryFault:
+    """The fault of an operation that the traces contradict."""
+    text = f"{operation.id} ({operation.kind}): {text}"
+    return HistoryFault(key=operation.path, rule="served", text=text, operations=[operation.id])
 
 
 def lines_of(text: bytes, kinds: Iterable[str]) -> Iterator[tuple[int, bytes]]:
@@ -154,6 +200,9 @@ def _decoder(known_by: str) -> "msgspec.json.Decoder[Any]":
     by = msgspec.field(default=None, name=known_by)
     fields: list[tuple[str, Any] | tuple[str, Any, Any]] = [
         ("event", str),
+        ("request", str, ""),
+        ("replicas", tuple[str, ...], ()),
+        ("write_quorum", int, 0),
         ("path", str, ""),
         ("generation", int, 0),
         ("known_by", tuple[int | str, ...] | int | str | None, by),

@@ -52,7 +52,7 @@ def test_lists_by_pages_of_any_size_explain_each_other_away_never(limits: list[i
         places[whose].append(len(traced))
         traced.append((len(traced), waiting[whose].pop(0)))
     proposals = {(path, 1): SimpleNamespace(generation=1, etag=path, deleted=False, versions=(1,)) for path in PATHS}
-    served: Any = SimpleNamespace(pages={"n1": traced}, proposals=proposals)
+    served: Any = SimpleNamespace(pages={("n1", ""): traced}, proposals=proposals)
 
     slack = {each: (data.draw(st.integers(0, 9)), data.draw(st.integers(0, 9))) for each in places}
 

@@ -25,10 +25,12 @@ _BALLOT: Final = {
 
 def schema() -> str:
     """The JSON schema of a line."""
-    _, parts = msgspec.json.schema_components((events.Line, events.DurableLine, *KINDS))
-    lines = {is_durable: parts.pop(name) for is_durable, name in ((False, "Line"), (True, "DurableLine"))}
+    _, parts = msgspec.json.schema_components((events.Line, events.DurableLine, events.RequestLine, *KINDS))
+    plain, durable, of_request = map(parts.pop, ("Line", "DurableLine", "RequestLine"))
     for kind in KINDS:
-        _put_in_line(parts[kind.__name__], lines[is_durable(kind)])
+        _put_in_line(
+            parts[kind.__name__], durable if is_durable(kind) else of_request if kind in events.OF_REQUESTS else plain
+        )
     for part in parts.values():
         del part["title"]
         part["description"] = _as_paragraphs(part["description"])

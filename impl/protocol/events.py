@@ -52,6 +52,12 @@ class DurableLine(Line, frozen=True, kw_only=True):
     disk: Annotated[int, Meta(ge=2, description="which of the node's disks, if not the first")] = 1
 
 
+class RequestLine(Line, frozen=True, kw_only=True):
+    """The same for one of OF_REQUESTS."""
+
+    request: Annotated[str, Meta(description="the id that the client gave its request, if any")] = ""
+
+
 class Start(msgspec.Struct, frozen=True, tag_field="event", tag="Start"):
     """The first line of a file: the process, its cluster, and the version of the format."""
 
@@ -504,6 +510,9 @@ class List(msgspec.Struct, frozen=True, tag_field="event", tag="List", kw_only=T
     next_after: str | None
     items: tuple[Item, ...]
 
+
+OF_REQUESTS: Final = (Propose, Acknowledge, Read, List, Answer)
+"""The events that answers to clients rest on."""
 
 TraceEvent = (
     Restart

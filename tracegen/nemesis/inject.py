@@ -31,7 +31,6 @@ from tracegen.nemesis.drop import Drop
 from tracegen.nemesis.face import Nemesis, Scene, Seen
 from tracegen.nemesis.flap import Flap
 from tracegen.nemesis.glitches import Glitches
-from tracegen.nemesis.powers import SimulatedCluster
 from tracegen.nemesis.half_open import HalfOpen
 from tracegen.nemesis.kill import Kill
 from tracegen.nemesis.loss import Loss
@@ -41,6 +40,7 @@ from tracegen.nemesis.one_way import OneWay
 from tracegen.nemesis.partition import Partition
 from tracegen.nemesis.pause import Pause
 from tracegen.nemesis.power_cut import PowerCut
+from tracegen.nemesis.powers import SimulatedCluster
 from tracegen.nemesis.restart import Restart
 from tracegen.nemesis.rotten_rows import RottenRows
 from tracegen.nemesis.slow_disk import SlowDisk

@@ -5,7 +5,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from checker.operations import ListedVersion, Operation
-from checker.run_file import RunFile
+from checker.run_file import ArchiveKeys, RunFile
 from checker.tests.honest_register import PATH, etag_of
 from checker.tests.rules.records import Line, Records
 from checker.tests.test_history import delete, get, operation, put
@@ -17,6 +17,10 @@ def write(ballot: int, write_id: str, generation: int, outcome: str = "applied",
     both = {"path": fields.get("path", PATH), "ballot": [ballot, "n1"], "generation": generation, "outcome": outcome}
     usual = {"operation": "put", "condition": "none", "etag": etag_of(write_id), "versions": [0], "size_bytes": 9}
     return [{"event": "Propose", "write_id": write_id} | both | usual | fields, {"event": "Acknowledge"} | both]
+
+
+def of(request: str, *lines: Line) -> list[Line]:
+    return [line | {"request": request} for line in lines]
 
 
 def read(generation: int) -> Line:
@@ -56,11 +60,22 @@ STORED = accept(1, PATH) | {"write_id": "w1"}
 SCANNED = [accept(1, PATH), answer(1, [(PATH, 1)])]
 NULL_READ = get("r", 40, 50, 2, "w1", node="n1", of_version=0, version=0)
 TAG = operation("t", 20, 30, kind="tag", write_id="t", generation=2, node="n1")
-FAILED_BY_S3 = replace(GIVEN_UP, is_id_traced=False, size_bytes=9)
+FAILED_BY_S3 = replace(GIVEN_UP, is_id_traced=False, size_bytes=9, request="f")
+NAMED = replace(W1, is_id_traced=False, request="w")
+THROUGH = RunFile(archive=ArchiveKeys("", "", {"": "write_back", "a/": "write_through"}))
+ARCHIVED = {"event": "Answer", "path": PATH, "generation": 1}
+NEWER = accept(2, PATH) | {"deleted": True, "versions": []}
 FAILED_READ = operation("r", 20, 30, kind="get", outcome="failed", status=500, node="n1")
 FINAL = RunFile(final_readers=["r"])
 
 RIGHT = {
+    "a write-through": Records([NAMED], of("w", *T1, ARCHIVED), run=THROUGH),
+    "a failed write by S3 for which the node imported the object": Records(
+        [FAILED_BY_S3], of("f", *write(1, "import", 1, condition="generation_is"))
+    ),
+    "a page of other nodes' scans, without what was deleted since": Records(
+        [], [page(cause=["n2.1.2"])], {"n2": [*SCANNED, NEWER]}
+    ),
     "a read of the null version beneath a newer one": Records([W1, V2, NULL_READ], [*T1, *TV2, read(2)]),
     "a failed write by S3 beside an unknown one that was applied": Records([FAILED_BY_S3, LOST], T1),
     "lists by S3 that could each have any of many pages": Records(
@@ -142,8 +157,22 @@ WRONG = {
     ),
     "a tag that was a put": Records([W1, TAG], T1 + write(2, "t", 2)),
     "a tag of another version": Records([W1, replace(TAG, of_version=7)], T1 + write(2, "t", 2, operation="amend")),
-    "a failed write by S3 that took effect, beside unknown ones that are not like it": Records(
-        [FAILED_BY_S3, replace(LOST, size_bytes=8), replace(LOST, condition="exists"), replace(LOST, path=LAST)], T1
+    # requests
+    "a failed write by S3 that took effect": Records([FAILED_BY_S3, LOST], of("f", *T1)),
+    "a failed delete by S3 that took effect": Records(
+        [W1, replace(FAILED_BY_S3, kind="delete", client="d", write_id="d")],
+        T1 + of("f", *write(2, "d", 2, operation="delete")),
+    ),
+    "a failed write by S3 that a replica has stored": Records([FAILED_BY_S3], of("f", T1[0]), {"n2": [STORED]}),
+    "a write by S3 that took effect twice": Records([NAMED], of("w", *T1, *T2)),
+    "a write that was acknowledged to another request": Records([NAMED], T1),
+    "a read of another request": Records([W1, replace(READ, request="r")], [*T1, read(1)]),
+    "a list with the page of another request": Records([listed(listed=[], request="l")], [page()]),
+    "a request that no client sent": Records([W1], T1 + of("r", read(1))),
+    "a request at a node that it was not sent to": Records([NAMED], of("w", *T1), {"n2": of("w", read(1))}),
+    "a write-through that did not wait": Records([NAMED], of("w", *T1), run=THROUGH),
+    "a write-through that waited for an older generation": Records(
+        [NAMED], of("w", *T1, ARCHIVED | {"generation": 0}), run=THROUGH
     ),
     # reads
     "a null version that is not found": Records(
@@ -190,13 +219,23 @@ WRONG = {
         [replace(W1, versioned=True, version=1), listed(versions=[ListedVersion(PATH, 1, True, False, E1)] * 2)],
         [*write(1, "w1", 1, versioned=True, versions=[1]), page((PATH, 1, E1, False, [1]))],
     ),
+    "a version that is listed twice beside the null version": Records(
+        [W1, V2, listed(versions=[LATEST, LATEST, null(E1, is_latest=False)])], [*T1, *TV2, page(ITEM_V2)]
+    ),
     # scans
     "a scan without what was accepted": Records([], [accept(1, PATH), answer(1, [])]),
     "a scan with another head": Records([], [accept(1, PATH), answer(1, [(PATH, 2)])]),
     "a scan with another count": Records([], [accept(1, PATH), answer(1, [(PATH, 1)], count=2)]),
     "a scan before the node had caught up": Records([], [answer(0, []), {"event": "Back", "commit": 1}]),
     "a page without what its scans had": Records([], [*SCANNED, page(cause=["n1.1.2"])]),
+    "a page without what its node's own scan had": Records([], [*SCANNED, NEWER, page(cause=["n1.1.2"])]),
+    "a page without what other nodes' scans had": Records([], [page(cause=["n2.1.2"])], {"n2": SCANNED}),
     # run.json
+    "another write quorum than was configured": Records(
+        [],
+        [read(0) | {"replicas": ["n1"], "write_quorum": 1}],
+        run=RunFile(replication={"factor": 3, "min_write_replicas": 2}),
+    ),
     "a final read that never succeeds": Records([W1, FAILED_READ], T1, run=FINAL),
     "final reads that are missing": Records([W1], T1, run=FINAL),
     "fewer operations than were counted": Records([W1], T1, run=RunFile(operations={"total": 2})),

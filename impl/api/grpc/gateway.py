@@ -25,6 +25,7 @@ from impl.errors import BodyCutShort, InvalidArgument, TooLarge
 PIECE_BYTES_MAX: Final = 256 * 1024
 _FORWARDED: Final = (
     "authorization", "x-access-key", "x-secret-key", "x-amz-", "content-md5", "user-agent", "traceparent", "tracestate",
+    "x-amberio-client-request-id",
     "forwarded", "x-forwarded-",
 )  # fmt: skip
 """The metadata that become headers, by the beginnings of their names."""

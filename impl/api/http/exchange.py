@@ -14,7 +14,7 @@ from impl.access.credentials import ANONYMOUS, Identity
 from impl.access.denials import Denied
 from impl.api.http.body import BodyStream
 from impl.api.node_face import Written
-from impl.client import is_account
+from impl.client import CLIENT_REQUEST, ClientRequest, is_account
 from impl.errors import AmberioError, InternalError, MethodNotAllowed, TooLarge
 from impl.host.printable import printable, printable_json
 
@@ -25,6 +25,9 @@ JSON_TYPE: Final = ("Content-Type", "application/json; charset=utf-8")
 METHODS: Final = ("GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "OPTIONS")
 UNKNOWN_LENGTH: Final = -1
 """The length of a stream of events, which ends with its connection. Not for the direct path."""
+
+CLIENT_REQUEST_ID: Final = b"x-amberio-client-request-id"
+CLIENT_REQUEST_ID_BYTES_MAX: Final = 100
 
 log = structlog.get_logger(__name__)
 
@@ -200,6 +203,9 @@ def error_answer(error: AmberioError, request_id: str, headers: HeaderPairs = ()
 
 async def answer_to(request: Request, operation: Operation) -> Answer:
     """The answer to a request; never raises. An unexpected error is logged and answered with a 500."""
+    named = None
+    if client_id := request.headers.get(CLIENT_REQUEST_ID):
+        CLIENT_REQUEST.set(named := ClientRequest(client_id[:CLIENT_REQUEST_ID_BYTES_MAX].decode(errors="replace")))
     try:
         return await operation.handle(request)
     except AmberioError as error:
@@ -207,6 +213,9 @@ async def answer_to(request: Request, operation: Operation) -> Answer:
     except Exception:
         log.exception("request failed", operation=operation.name, path=request.path, request_id=request.request_id)
         return error_answer(InternalError("an unexpected error; the log has its trace"), request.request_id)
+    finally:
+        if named is not None:
+            named.is_answered = True
 
 
 async def read_body(request: Request, limit_bytes: int) -> bytes:

@@ -8,6 +8,7 @@ from functools import cache
 from typing import Literal
 
 from checker import history, manifest
+from checker.run_file import read_run_file
 from tracegen.errors import HarnessError
 from tracegen.places import RunPlaces
 from tracegen.report import RunReport
@@ -55,7 +56,7 @@ class Findings:
 def look(places: RunPlaces, report: RunReport) -> Findings:
     """Check a completed run."""
     found, count, tuples = _in_traces(places)
-    faults = history.check(places.root, _answers(report.manifest))
+    faults = history.check(places.root, _answers(report.manifest), about=read_run_file(places.root))
     found += [Finding("history", fault.key, fault.rule, fault.text) for fault in faults]
     found += [Finding("run", "", "problem", problem) for problem in report.problems]
     return Findings(tuple(found), count, tuples)

@@ -16,6 +16,7 @@ from tracegen.scenario import Scenario
 from tracegen.systems.amberio.workload.asked import Write
 from tracegen.systems.amberio.workload.bodies import body
 from tracegen.systems.amberio.workload.client import Shared
+from tracegen.systems.amberio.workload.named import Named, request_id
 from tracegen.systems.amberio.workload.shapes import UNCONDITIONAL, Result
 
 ANSWERED_S: Final = 30.0
@@ -87,11 +88,12 @@ async def _put(shared: Shared, node: str, connection: Connection, path: str, num
         bound=shared.window.begin(path),
         sha256=hashlib.sha256(content).hexdigest(),
     )
+    named = Named(connection, request_id(client, number))
     invoke_us = now_us()
     result: Result | None = None
     outcome: Outcome
     try:
-        result = await shared.api.write(connection, write, shared.workload.deadline_s)
+        result = await shared.api.write(named, write, shared.workload.deadline_s)
         outcome = result.outcome
     except NotSent:
         outcome = "failed"
@@ -106,6 +108,7 @@ async def _put(shared: Shared, node: str, connection: Connection, path: str, num
             kind="put",
             path=path,
             node=node,
+            request=named.id,
             invoke_us=invoke_us,
             return_us=now_us() if outcome != "unknown" else None,
             outcome=outcome,

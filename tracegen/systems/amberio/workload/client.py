@@ -17,6 +17,7 @@ from tracegen.systems.amberio.workload.api import Api
 from tracegen.systems.amberio.workload.asked import NULL, Read, Version, Write
 from tracegen.systems.amberio.workload.bodies import body
 from tracegen.systems.amberio.workload.mix import Intention, Mix, Source
+from tracegen.systems.amberio.workload.named import Named, request_id
 from tracegen.systems.amberio.workload.native import Native
 from tracegen.systems.amberio.workload.pace import Pace
 from tracegen.systems.amberio.workload.reads import carry_out
@@ -390,7 +391,7 @@ class Client:
             write = prepared
         self._shared.recorder.write_begins(node)
         try:
-            return write, await api.write(connection, write, deadline_s)
+            return write, await api.write(Named(connection, request_id(self._name, self._count)), write, deadline_s)
         except NotSent:
             self._shun(node)
             return write, Result(outcome="failed", status=0)

@@ -6,6 +6,7 @@ So one set of checks judges both APIs. The schema comes from the node, by reflec
 import os
 from collections.abc import Sequence
 from email.utils import formatdate
+from functools import partial
 from typing import Any, Final
 from urllib.parse import unquote
 
@@ -18,6 +19,7 @@ from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoRe
 
 from tracegen.backend.face import Answer
 from tracegen.errors import HarnessError, Lost
+from tracegen.systems.amberio.workload.named import REQUEST_ID
 
 SERVICE: Final = "mems3.v1.ObjectStore"
 PIECE_BYTES: Final = 32 * 1024
@@ -59,16 +61,18 @@ class GrpcConnection:
         self, method: str, target: str, headers: Sequence[tuple[str, str]], body: bytes | None, deadline_s: float
     ) -> Answer:
         _, bucket, key = unquote(target).split("/", 2)
-        fields: dict[str, object] = {_FIELDS[name]: value for name, value in headers if not name.startswith(_USER)}
+        fields: dict[str, object] = {_FIELDS[name]: value for name, value in headers if name in _FIELDS}
+        metadata = [(name, value) for name, value in headers if name == REQUEST_ID]
+        call = partial(self._call, metadata, deadline_s)
         fields["object"] = {"bucket": bucket, "key": key}
         try:
             if method == "GET":
-                return _read(await self._call("GetObjectStream", [fields], deadline_s))
+                return _read(await call("GetObjectStream", [fields]))
             if method == "DELETE":
-                (deleted,) = await self._call("DeleteObject", [fields], deadline_s)
+                (deleted,) = await call("DeleteObject", [fields])
                 return _answer(204, deleted, {})
             fields["metadata"] = {name.removeprefix(_USER): value for name, value in headers if name.startswith(_USER)}
-            (put,) = await self._call(*_put(fields, body or b""), deadline_s)
+            (put,) = await call(*_put(fields, body or b""))
             return _answer(200, put, {"etag": put.etag})
         except grpc.aio.AioRpcError as error:
             trailers = {name.encode(): str(value).encode() for name, value in tuple(error.trailing_metadata() or ())}
@@ -79,12 +83,15 @@ class GrpcConnection:
     def close(self) -> None:
         """Nothing stays open."""
 
-    async def _call(self, name: str, sent: Sequence[dict[str, object]], deadline_s: float) -> list[Any]:
+    async def _call(
+        self, metadata: Sequence[tuple[str, str]], deadline_s: float, name: str, sent: Sequence[dict[str, object]]
+    ) -> list[Any]:
         method = self._service.methods_by_name[name]
         request, response = GetMessageClass(method.input_type), GetMessageClass(method.output_type)
         async with grpc.aio.insecure_channel(self._address, _OPTIONS) as channel:
             call = channel.stream_stream(f"/{SERVICE}/{name}", request.SerializeToString, response.FromString)
-            return [each async for each in call((request(**fields) for fields in sent), timeout=deadline_s)]
+            messages = (request(**fields) for fields in sent)
+            return [each async for each in call(messages, timeout=deadline_s, metadata=tuple(metadata))]
 
 
 def _put(fields: dict[str, object], body: bytes) -> tuple[str, list[dict[str, object]]]:

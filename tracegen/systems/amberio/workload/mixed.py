@@ -8,6 +8,7 @@ from tracegen.backend.connection import HttpConnection
 from tracegen.backend.face import Cluster, Connection
 from tracegen.systems.amberio.workload.asked import Read, Write
 from tracegen.systems.amberio.workload.grpc_calls import GrpcConnection, reflect
+from tracegen.systems.amberio.workload.named import Named
 from tracegen.systems.amberio.workload.native import Native
 from tracegen.systems.amberio.workload.s3 import S3
 from tracegen.systems.amberio.workload.shapes import Result
@@ -42,6 +43,8 @@ class Mixed(S3):
         return await super().read(self._by(api, connection), read)
 
     def _by(self, api: str, connection: Connection) -> Connection:
+        if isinstance(connection, Named):
+            return Named(self._by(api, connection.connection), connection.id)
         return GrpcConnection(_address(connection), self._service) if api == "grpc" else connection
 
 

@@ -6,15 +6,17 @@ from tracegen.history import Operation, Outcome, Recorder
 from tracegen.operations import LISTS
 from tracegen.systems.amberio.workload.api import Api
 from tracegen.systems.amberio.workload.asked import Read
+from tracegen.systems.amberio.workload.named import Named, request_id
 from tracegen.systems.amberio.workload.shapes import Result
 
 
 async def carry_out(read: Read, api: Api, connection: Connection, recorder: Recorder) -> Result | None:
     """Carry out a read and record it. Returns None if there was no answer; it is then recorded as failed."""
+    named = Named(connection, request_id(read.client, read.op))
     invoke_us = recorder.clock.now_us()
     result: Result | None
     try:
-        result = await api.read(connection, read)
+        result = await api.read(named, read)
     except (NotSent, Lost):
         result = None
     outcome: Outcome = "ok" if result is not None and result.outcome == "ok" else "failed"
@@ -22,6 +24,7 @@ async def carry_out(read: Read, api: Api, connection: Connection, recorder: Reco
         Operation(
             client=read.client,
             op=read.op,
+            request=named.id,
             kind=read.kind,
             path=read.path,
             node=read.node,

@@ -6,6 +6,7 @@ from typing import Final
 from tracegen.history import Operation, Outcome
 from tracegen.systems.amberio.workload.api import Api
 from tracegen.systems.amberio.workload.asked import Write
+from tracegen.systems.amberio.workload.named import request_id
 from tracegen.systems.amberio.workload.shapes import Result
 
 MAKES_VERSION: Final = ("put", "copy", "mark")
@@ -41,6 +42,7 @@ class SentWrite:
         return Operation(
             client=client,
             op=op,
+            request=request_id(client, op),
             kind=write.kind,
             path=write.path,
             node=self.tried[-1],
