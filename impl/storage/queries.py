@@ -141,17 +141,25 @@ class Queries(OpenedDisk):
         )
 
     async def reserve_rounds(self, count: int) -> int:
-        return await self._ask(lambda: self._writer.reserve(self._loop, count))
+        return await self._commit(lambda: self._writer.reserve(self._loop, count))
 
     async def keep_rounds(self, last: int) -> None:
         """Record durably here too that rounds up to `last` were handed out; raises DiskFull, InternalError."""
-        await self._ask(lambda: self._writer.keep_rounds(self._loop, last))
+        await self._commit(lambda: self._writer.keep_rounds(self._loop, last))
 
     async def _ask_reader(self, query: Callable[[View], Answer]) -> Answer:
         return await self._ask(lambda: self._reader.ask(self._loop, query))
 
     async def _ask_writer(self, change: Change) -> None:
-        await self._ask(lambda: self._writer.change(self._loop, change))
+        await self._commit(lambda: self._writer.change(self._loop, change))
+
+    async def _commit(self, begin: Callable[[], asyncio.Future[Answer]]) -> Answer:
+        """Unlike a failed read, a failed commit takes the disk out of service, whatever it was to write."""
+        try:
+            return await self._ask(begin)
+        except AmberioError as error:
+            self._stop_if_unknowable(error)
+            raise
 
     async def _ask(self, begin: Callable[[], asyncio.Future[Answer]]) -> Answer:
         if self._broken is not None:

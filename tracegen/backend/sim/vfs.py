@@ -49,7 +49,7 @@ class SimDisk:
         """Is space free again once its data is removed or overwritten? Not on a file system that keeps snapshots."""
         self._is_failing = False
         self._is_readable = True
-        self.refusals = 0
+        self.refusals = self.failed_syncs = 0
         self.is_replaced = False
         self.session = 0
         self.delay_s = self.jitter_s = 0.0
@@ -329,6 +329,7 @@ class SimDisk:
 
     def fail_to_sync(self, file: SimFile) -> None:
         """The unsynced data of a file is lost or torn: at once, or readable until the power fails."""
+        self.failed_syncs += 1
         if self._draw.random() < SEEN_SHARE:
             file.fail_to_sync(self._draw)
         else:

@@ -4,7 +4,7 @@ import random
 from collections.abc import Awaitable
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, cast
 
 import apsw
 
@@ -12,6 +12,7 @@ from impl.errors import AmberioError, DiskFailed, NotReady
 from impl.model import Register
 from impl.storage.digests import digest_of
 from impl.storage.listing import deletion_of
+from impl.storage.memory import ENTRY_BYTES, Memory, MemoryDisk
 from impl.storage.sqlite.database import WAL_PAGES_MAX
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.sqlite.pages import PAGE_BYTES
@@ -39,6 +40,7 @@ async def audit(process: Process, cache_bytes: int, chance: random.Random) -> No
         model.expect_equal(query, found, owed)
     _audit_totals(process, rows, cache_bytes)
     _audit_floors(process)
+    _audit_memory(process)
     await _audit_health(process)
     if is_whole and not process.each[process.serving[0]].is_only_copy:
         last = {store.disk: len(process.trace.durable[store.disk]) for store in process.each.values()}
@@ -103,6 +105,17 @@ def _audit_totals(process: Process, rows: dict[str, Register], cache_bytes: int)
         entries, size_bytes = each.cache_size
         is_right = least_bytes <= size_bytes and (size_bytes <= cache_bytes or entries == 1) and entries == len(cached)
         model.expect(is_right, f"the cache counts {entries} entries of {size_bytes} bytes, and may have {cache_bytes}")
+
+
+def _audit_memory(process: Process) -> None:
+    """The budget of the engine `memory` counts what is kept and what is reserved, and nothing else."""
+    if not isinstance(process.bodies, MemoryDisk):
+        return
+    sizes = [len(content) for files in process.bodies._directories.values() for content in files.values()]
+    for backend in (cast(Memory, each.engine)._backend for each in process.each.values()):
+        sizes += [len(key) + len(backend.get(key) or b"") for key in backend.all_keys()]
+    counted_bytes = process.budget.total_bytes() - process.budget.free_bytes() - process.budget._reserved_bytes
+    process.model.expect_equal("the bytes in memory", counted_bytes, sum(sizes) + ENTRY_BYTES * len(sizes))
 
 
 def _audit_floors(process: Process) -> None:

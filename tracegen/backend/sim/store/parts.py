@@ -33,10 +33,11 @@ class Bodies:
 
 
 class _Shared:
-    """A disk on which another thread acts `meanwhile`: after the next read of a file."""
+    """A disk on which another thread acts `meanwhile`, after the next read of a file, and `before_removal`."""
 
     def __init__(self, disk: Disk) -> None:
         self.meanwhile: Callable[[], object] | None = None
+        self.before_removal: Callable[[], object] = lambda: None
         self._disk = disk
 
     def __getattr__(self, name: str) -> Any:
@@ -48,6 +49,10 @@ class _Shared:
         if meanwhile is not None:
             meanwhile()
         return content
+
+    def remove(self, file: Path) -> None:
+        self.before_removal()
+        self._disk.remove(file)
 
 
 class Parts:
@@ -66,6 +71,9 @@ class Parts:
             self._places,
             cast(Disk, self._disk),
             lambda slot: process.room.has_room_for_parts(process.directories[slot]),
+        )
+        self._disk.before_removal = lambda: self._model.expect(
+            self.store.uses._lock.locked(), "a part is removed while another thread may find it, and rely on it"
         )
         self._holds: Counter[Part] = Counter()
         self._unused_since_s: dict[Part, float] = {}

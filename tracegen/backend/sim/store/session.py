@@ -198,7 +198,11 @@ class Session:
                     break
             disk.is_failing = False
 
+        failed_syncs = disk.failed_syncs
         await asyncio.gather(self.load(), fail())
+        if disk.failed_syncs > failed_syncs:
+            await asyncio.sleep(ROUND_S)
+            self._model.expect(directory not in self.process.serving, "a disk is in service after a failed sync")
 
     def rot(self) -> None:
         """Call it at rest."""
@@ -226,6 +230,8 @@ class Session:
         first = 0
         while pages := await self.process.store.check_file(first, SCRUB_PAGES):
             first += pages
+        unread = [each.disk for each in self.process.each.values() if each.engine.check_file(first, 1)[0]]
+        self._model.expect_equal("the disks with pages that a scrub has not reached", unread, [])
         self._model.has_rotten_page = False
         after: str | None = ""
         while after is not None:
