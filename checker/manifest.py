@@ -178,7 +178,7 @@ class Answers(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     `reading`. A page of a list is answered after a `list`. The other fields have the same names as in histories. The
     system itself writes to paths that begin with `internal`, if that is given; clients write to all others. With one of
     the `acceptances`, a replica stores a write, so that it may still take effect. A write-through is answered after
-    `archived`.
+    `archived`. A `read` may name its `replicas`, and in the field `write_replicas` how many of them a write needs.
     """
 
     proposals: tuple[str, ...]
@@ -190,6 +190,7 @@ class Answers(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     internal: str | None = None
     acceptances: tuple[str, ...] = ()
     archived: str | None = None
+    write_replicas: str = "write_replicas"
     scans: Scans | None = None
 
 

@@ -39,7 +39,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Final
 
-from checker.history import clients, lists, makers, preconditions, requests, scans, served, versions
+from checker.history import clients, lists, makers, pages, preconditions, requests, scans, served, versions
 from checker.history.forgetting import NOTHING, Forgotten, forgotten, understood
 from checker.history.generations import Known
 from checker.history.order import Order
@@ -74,15 +74,17 @@ def check(
     traced = Served(run, answers)
     faults = clients.check(operations)
     faults += check_operations([*operations, *rewrites(traced, operations)], forgotten(run))
+    if answers.scans is not None:
+        faults += pages.check_sources(traced)
     faults += scanned + served.check(traced, operations, answers)
     return [*faults, *requests.check(traced, operations, answers, about.archive), *_check_replication(traced, about)]
 
 
 def _check_replication(traced: Served, about: RunFile) -> Iterator[HistoryFault]:
-    """A replay takes replicas and quorums from the traces. They may change during a run, but begin as configured."""
-    factor, quorum = about.replication.get("factor"), about.replication.get("min_write_replicas")
-    if about.replication and traced.replication and (factor, quorum) not in traced.replication:
-        text = f"run.json has {factor} replicas with a write quorum of {quorum}, but no read in the traces has"
+    """A replay takes these numbers from the traces. They may change during a run, but begin as configured."""
+    factor, needed = about.replication.get("factor"), about.replication.get("min_write_replicas")
+    if about.replication and traced.replication and (factor, needed) not in traced.replication:
+        text = f"run.json has {factor} replicas, of which a write needs {needed}, but the traces have other numbers"
         yield HistoryFault(key="", rule="served", text=text)
 
 

@@ -45,12 +45,9 @@ def generations(recorded: Recorded) -> Judgement:
     operations, answers = read_operations(recorded.directory), recorded.manifest.answers
     problems = list(contradictions(recorded.run, recorded.traces, operations))
     notes = list(history.unjudged(operations, answers))
-    kinds = {recorded.traces.kinds[number] for number in set(recorded.traces.kind)}
-    if answers and answers.scans and answers.list in kinds and answers.scans.answer not in kinds:
-        notes.append("the traces have lists, but no replica's answer to one, so how pages were merged was not checked")
     if recorded.run.archive is not None:
         problems += archive.check(recorded.directory, recorded.run.archive)
-    elif "Ship" in kinds:
+    elif "Ship" in {recorded.traces.kinds[number] for number in set(recorded.traces.kind)}:
         notes.append("run.json names no record of the archive, so what nodes say that they sent there was not checked")
     return Judgement(history.check(recorded.directory, answers, operations, recorded.run), problems, notes)
 

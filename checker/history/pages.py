@@ -50,6 +50,18 @@ def check(served: Served, lists: Sequence[Operation], spans: Spans) -> Iterator[
             yield _fault(operation, f"there are no such pages in the trace of {node} at that time")
 
 
+def check_sources(served: Served) -> Iterator[HistoryFault]:
+    """A page needs as many answers as a write does, and one from each set of replicas that may have taken a write.
+
+    An only copy may skip rotten rows, and traces no answer.
+    """
+    needed = min((max(writing, replicas - writing + 1) for replicas, writing in served.replication), default=1)
+    for (node, _), own in served.pages.items() if needed > 1 else ():
+        for page in (page for _, page in own if len(page.merged_from) < needed):
+            text = f"{node} has merged a page from {len(page.merged_from)} nodes, and needed {needed}"
+            yield HistoryFault(key=page.prefix, rule="merged", text=text)
+
+
 def _fault(operation: Operation, wrong: str) -> HistoryFault:
     text = f"{operation.id} ({operation.kind}): {wrong}"
     return HistoryFault(key=operation.path, rule="listed", text=text, operations=[operation.id])

@@ -41,21 +41,26 @@ class Item(NamedTuple):
 
 
 class Page(NamedTuple):
-    """A page of a list: paths that start with `prefix` and follow `after`, up to `next_after` if there are more."""
+    """A page of a list: paths that start with `prefix` and follow `after`, up to `next_after` if there are more.
+
+    `merged_from` has the nodes whose answers its event names.
+    """
 
     prefix: str
     after: str | None
     next_after: str | None
     items: tuple[Item, ...]
+    merged_from: frozenset[str] = frozenset()
 
 
 class TracedEvent(Protocol):
     """The fields of a trace line that are needed here. `known_by` links an acknowledgement to its proposal."""
 
     event: str
+    cause: tuple[str, ...]
     request: str
     replicas: tuple[str, ...]
-    write_quorum: int
+    write_replicas: int
     path: str
     generation: int
     known_by: Hashable
@@ -109,7 +114,7 @@ class Served:
         self.requests: defaultdict[str, list[tuple[str, TracedEvent]]] = defaultdict(list)
         """The events with each request id, and their nodes."""
         self.replication: set[tuple[int, int]] = set()
-        """The numbers of replicas and the write quorums that reads had."""
+        """As reads had them: the number of replicas, and how many of them a write needs."""
         self._run, self._answers = run, answers
         self._join(self._read())
 
@@ -131,9 +136,10 @@ class Served:
                 acknowledged.append((node, place, event))
             elif event.event == answers.read:
                 self.reads[node, event.path, event.request].append((place, event.generation))
-                self.replication.add((len(event.replicas), event.write_quorum))
+                self.replication.add((len(event.replicas), event.write_replicas))
             elif event.event == answers.list:
-                page = Page(event.prefix, event.after, event.next_after, event.items)
+                nodes = frozenset(cause.rsplit(".", 2)[0] for cause in event.cause)
+                page = Page(event.prefix, event.after, event.next_after, event.items, nodes)
                 self.pages[node, event.request].append((place, page))
             elif event.event != answers.archived:
                 self.proposals[event.path, event.known_by] = event
@@ -196,13 +202,14 @@ def lines_of(text: bytes, kinds: Iterable[str]) -> Iterator[tuple[int, bytes]]:
 
 
 @cache
-def _decoder(known_by: str) -> "msgspec.json.Decoder[Any]":
+def _decoder(known_by: str, write_replicas: str) -> "msgspec.json.Decoder[Any]":
     by = msgspec.field(default=None, name=known_by)
     fields: list[tuple[str, Any] | tuple[str, Any, Any]] = [
         ("event", str),
+        ("cause", tuple[str, ...], ()),
         ("request", str, ""),
         ("replicas", tuple[str, ...], ()),
-        ("write_quorum", int, 0),
+        ("write_replicas", int, msgspec.field(default=0, name=write_replicas)),
         ("path", str, ""),
         ("generation", int, 0),
         ("known_by", tuple[int | str, ...] | int | str | None, by),
@@ -228,7 +235,7 @@ def _decoder(known_by: str) -> "msgspec.json.Decoder[Any]":
 
 def _events(run: Path, answers: Answers, kinds: Sequence[str]) -> Iterator[tuple[str, int, TracedEvent]]:
     """The events of these kinds, with their nodes and places, in each node's order."""
-    decode = _decoder(answers.known_by).decode
+    decode = _decoder(answers.known_by, answers.write_replicas).decode
     files = []
     for file in run.glob("traces/*.ndjson"):
         node, _, incarnation = file.stem.rpartition(".")

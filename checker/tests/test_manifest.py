@@ -93,6 +93,7 @@ def test_a_manifest_knows_the_events_the_fields_and_the_values_that_the_schema_a
         "commit",
         "disk",
         "size_bytes",
+        "request",
     }
     for kind in manifest.kinds.values():
         properties = schema["$defs"][kind.name]["properties"]

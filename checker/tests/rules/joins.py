@@ -230,6 +230,9 @@ WRONG = {
     "a page without what its scans had": Records([], [*SCANNED, page(cause=["n1.1.2"])]),
     "a page without what its node's own scan had": Records([], [*SCANNED, NEWER, page(cause=["n1.1.2"])]),
     "a page without what other nodes' scans had": Records([], [page(cause=["n2.1.2"])], {"n2": SCANNED}),
+    "a page of too few nodes": Records(
+        [], [answer(0, []), page(cause=["n1.1.1"]), read(0) | {"replicas": ["n1", "n2", "n3"], "write_quorum": 2}]
+    ),
     # run.json
     "another write quorum than was configured": Records(
         [],
