@@ -11,6 +11,7 @@ from typing import Final
 
 from impl.archive.directory import open_directory
 from impl.archive.face import Archive, Fetched
+from impl.archive.names import place
 from impl.archive.retries import Limits
 from impl.doors import RealClock, RealRandom, make_directory_durably
 from impl.errors import AmberioError, ArchiveChanged, ArchiveCorrupted, ArchiveUnavailable, NotInArchive
@@ -18,6 +19,8 @@ from tracegen.backend.sim.crash.witness import Owed, Witness
 
 KEYS: Final = ("one", "one/two/three", "one-two", "x" * 64 + "/y", "x" * 64 + "-", "x" * 64 + "0")
 """The last three share a name that is too long for one directory, and sort on both sides of the slash."""
+NESTED: Final = "in/a-directory"
+"""Its directory is made, removed with it, and made again."""
 LIMITS: Final = Limits(part_bytes=100, attempts_max=1)
 SIZES: Final = (3, 100, 150)
 WRITES: Final = 3
@@ -33,13 +36,16 @@ async def open_archive(root: Path) -> Archive:
 async def write_some(root: Path, witness: Witness, chance: Random) -> None:
     """Write, replace and delete objects."""
     archive, keys = await open_archive(root), chance.sample(KEYS, 2)
-    for _ in range(WRITES):
-        key = chance.choice(keys)
-        body = None if chance.random() < 0.3 else chance.randbytes(chance.choice(SIZES))
+    writes = [(chance.choice(keys), _some_body(chance)) for _ in range(WRITES)]
+    for key, body in (*writes, (NESTED, b"old"), (NESTED, None), (NESTED, b"new")):
         acknowledge = witness.asks_archive(key, body)
         await (archive.delete(key) if body is None else archive.put(key, body))
         acknowledge()
     await archive.close()
+
+
+def _some_body(chance: Random) -> bytes | None:
+    return None if chance.random() < 0.3 else chance.randbytes(chance.choice(SIZES))
 
 
 async def faults_after_crash(root: Path, witness: Witness, owed: Owed) -> AsyncIterator[str]:
@@ -77,7 +83,8 @@ async def faults_after_damage(root: Path, chance: Random) -> AsyncIterator[str]:
                 yield fault
         async for fault in _contradictions(archive, held):
             yield fault
-        if fault := await _fault_when_unmounted(archive, root):
+        await archive.put(KEYS[0], _beside_another_process(root))
+        if fault := await _fault_when_unreadable(archive, root) or await _fault_when_unmounted(archive, root):
             yield fault
         for key in held:
             await archive.delete(key)
@@ -106,6 +113,27 @@ async def _faults_of_object(archive: Archive, root: Path, key: str, body: bytes,
         for part in parts if file == about else ():
             part.unlink()  # nothing says any more whose they are
         await archive.put(key, body)
+
+
+async def _beside_another_process(root: Path) -> AsyncIterator[bytes]:
+    """A body, amid whose parts another process opens the archive, and clears away what dead ones have left."""
+    yield bytes(2 * max(SIZES))
+    await (await open_archive(root)).close()
+    yield b"end"
+
+
+async def _fault_when_unreadable(archive: Archive, root: Path) -> str:
+    """An object that cannot be read is not missing. A directory in place of its file causes such an error."""
+    file = root / "objects" / f"{place(KEYS[0])[1]}=m"
+    fault, away = "", file.rename(root.with_name("unreadable"))
+    file.mkdir()
+    with suppress(AmberioError):
+        with suppress(NotInArchive):
+            await archive.head(KEYS[0])
+        fault = "the archive cannot read an object, and does not say so"
+    file.rmdir()
+    away.rename(file)
+    return fault
 
 
 async def _fault_when_unmounted(archive: Archive, root: Path) -> str:

@@ -27,6 +27,7 @@ PAGES: Final = 5
 KEYS: Final = ("a", "ab", "c" * 40)
 VALUE_BYTES: Final = (0, 90, 960, 1500)
 FLIPS: Final = 60
+HEADERS_BYTES: Final = 32
 _LAYOUT: Final = Layout(page_bytes=1024, file_pages=2, pool_bytes=3072, segment_bytes=3000)
 FAILURES: Final = (Corrupt, AssertionError, OSError, ValueError)
 
@@ -91,16 +92,27 @@ def _faults(
 
 
 def _rot(files: MemoryFiles, recover: Recover, expected: list[object], chance: random.Random) -> Iterator[str]:
-    """For each of some flipped bits, what is wrong with the recovery, or an empty text."""
-    for _ in range(FLIPS):
-        left = MemoryFiles({name: files.read(name, 0, files.size_bytes(name)) for name in files.names()})
-        left.rot(chance)
+    """For each damage, what is wrong with the recovery, or an empty text."""
+    for left in _damaged({name: files.read(name, 0, files.size_bytes(name)) for name in files.names()}, chance):
         try:
             yield "" if recover(left) in expected else "has lost or changed commits after bit rot, and does not say so"
         except Corrupt:
             yield ""
         except FAILURES as error:
             yield f"fails after bit rot with {error!r}"
+
+
+def _damaged(whole: dict[str, bytes], chance: random.Random) -> Iterator[MemoryFiles]:
+    """Flipped bits anywhere; then in the first headers of each file, which chance seldom hits; then zeroed pages."""
+    for _ in range(FLIPS):
+        (left := MemoryFiles(whole)).rot(chance)
+        yield left
+    for name, content in whole.items():
+        for at in range(0, min(len(content), HEADERS_BYTES), 2):
+            yield MemoryFiles(whole | {name: content[:at] + bytes([content[at] ^ 1]) + content[at + 1 :]})
+        for at in range(0, len(content), _LAYOUT.page_bytes) if name.startswith("pages-") else ():
+            (left := MemoryFiles(whole)).write(name, at, bytes(_LAYOUT.page_bytes))
+            yield left
 
 
 def _pager_works(files: Witnessed, chance: random.Random) -> list[object]:
