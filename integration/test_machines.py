@@ -29,6 +29,7 @@ ELSEWHERE: Final = (
     "deletions-lacking-on-no-disk",
     "failed-read-keeps-its-transaction",
     "failed-while-one-waits",
+    "first-attempt-forgotten",
     "floor-of-a-slot",
     "floor-of-the-last",
     "floors-on-the-other-disk",

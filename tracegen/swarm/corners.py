@@ -2,7 +2,8 @@
 
 A corner needs several settings and faults to coincide, which independent draws bring about too seldom. The seed still
 decides its limits, its timing and what clients do. Seeds from 1,000,000 on draw changes of membership as well,
-those from 2,000,000 on erasure codes, and those from 3,000,000 on changes in brief runs.
+those from 2,000,000 on erasure codes, and those from 3,000,000 on changes in brief runs. Those from 4,000,000 on add
+glitches to what the first three ranges draw.
 """
 
 from dataclasses import replace
@@ -10,7 +11,7 @@ from functools import cache
 from typing import Final
 
 from tracegen.scenario import SCENARIOS, Scenario, load
-from tracegen.swarm import draw_changes, draw_codes
+from tracegen.swarm import draw_changes, draw_codes, draw_glitches
 from tracegen.swarm.draw import draw
 from tracegen.swarm.patience import asks_for_patience, hanging
 
@@ -27,6 +28,8 @@ def corners() -> tuple[Scenario, ...]:
 
 def scenario_of(seed: int) -> Scenario:
     """The scenario that the swarm simulates with this seed."""
+    if seed in draw_glitches.SEEDS:
+        return draw_glitches.draw_with_glitches(seed)
     if seed in draw_changes.SEEDS:
         return draw_changes.with_changes(seed, draw(seed))
     if seed in draw_changes.BRIEF_SEEDS:

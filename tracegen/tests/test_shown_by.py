@@ -48,6 +48,7 @@ SHOWN_BY: Final = {
     "fetched-stripe-not-stored": "stripes-with-an-archive",
     "fetched-unchecked": "evicted-and-overwritten",
     "files-journal-ignored": "engine-files",
+    "first-attempt-forgotten": "glitches-in-writes",
     "first-rumour-is-a-suspicion": "restart-beside-a-suspect",
     "floor-of-a-slot": "forget-and-restart",
     "floors-on-the-other-disk": "members-lost-in-a-move",

@@ -12,9 +12,11 @@ import pytest
 from tracegen.backend.sim.session import simulate
 from tracegen.places import RunPlaces
 from tracegen.swarm.draw import draw
+from tracegen.swarm.draw_glitches import SEEDS as GLITCHES
+from tracegen.swarm.draw_glitches import draw_with_glitches
 
-QUICK: Final = (1, 2)
-DEEP: Final = ((3, 20), (21, 35))
+QUICK: Final = ((1, 2), (GLITCHES[1], GLITCHES[1]))
+DEEP: Final = ((3, 20), (21, 35), (GLITCHES[2], GLITCHES[6]))
 
 
 def digest(root: Path) -> str:
@@ -31,7 +33,7 @@ def digests(first: int, last: int, room: Path) -> list[str]:
     found = []
     for seed in range(first, last + 1):
         root = room / str(seed)
-        simulate(draw(seed), seed, RunPlaces(root))
+        simulate((draw_with_glitches if seed in GLITCHES else draw)(seed), seed, RunPlaces(root))
         found.append(digest(root))
     return found
 
@@ -47,7 +49,7 @@ def digests_of_another(first: int, last: int, room: Path, hash_seed: str) -> lis
 
 
 @pytest.mark.parametrize(
-    ("first", "last"), [QUICK, *(pytest.param(*seeds, marks=pytest.mark.simulations) for seeds in DEEP)]
+    ("first", "last"), [*QUICK, *(pytest.param(*seeds, marks=pytest.mark.simulations) for seeds in DEEP)]
 )
 def test_a_seed_makes_the_same_run_again(first: int, last: int, tmp_path: Path, is_small: bool) -> None:
     last = first if is_small else last

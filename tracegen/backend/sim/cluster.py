@@ -164,7 +164,6 @@ class SimCluster:
             self._problems.append(f"the replication factor is {shape.factor}, and a slot is on {', '.join(wrong)}")
         self._disks = {node.node_id: self._made(node, seed) for node in settings.nodes}
         self._databases = {node.node_id: self._databases_of(node) for node in settings.nodes}
-        self.glitching = Glitching(loop, {name: self.numbered_disks(name).values() for name in self._names})
         self._lost_registers: set[str] = set()
         self._copied_ms: dict[str, int] = {}
         self._ends_ms: list[tuple[str, int]] = []
@@ -188,6 +187,7 @@ class SimCluster:
             if shape.later_code != "same":
                 node.later_bodies = body_settings(shape.later_code, shape.nodes)
             node.courier = SimCourier(self._drill, f"{seed}/{node.name}") if self._drill else None
+        self.glitching = Glitching(loop, self._nodes)
         self.operators = MembershipDrill(tuple(self._nodes.values()), shape, seed)
         self._rest = Rest(tuple(self._nodes.values()), shape, archive)
         self.pace = random.Random(f"{seed}/pace") if shape.limits == "small" else None

@@ -3,7 +3,6 @@
 import asyncio
 import random
 from collections.abc import Callable
-from pathlib import Path
 from typing import Final
 
 from tracegen.backend.sim.loop import SimLoop
@@ -60,11 +59,12 @@ class Dialler:
         await self._network.dial(self._name, host, factory)
 
 
-class NoLock:
-    """No other process can use a simulated disk."""
+class SimLock:
+    """No other process can use a simulated disk, so this only notes when it was last released."""
 
-    def __init__(self, directory: Path) -> None:
-        return None
+    def __init__(self, loop: SimLoop) -> None:
+        self.released_s: float | None = None
+        self._loop = loop
 
     def release(self) -> None:
-        return None
+        self.released_s = self._loop.time()

@@ -18,7 +18,7 @@ from typing import Final
 
 from tracegen.backend.sim.glitch import GLITCH, Glitch, Kind
 from tracegen.backend.sim.loop import SimLoop
-from tracegen.backend.sim.vfs import SimDisk
+from tracegen.backend.sim.node import SimNode
 
 FRAMES: Final = 4
 """How many of the innermost calls tell wait points apart."""
@@ -49,20 +49,20 @@ class WaitPoints:
 
 
 class Glitching:
-    """See `nemesis/powers.py`. `disks` has those of each node."""
+    """See `nemesis/powers.py`."""
 
-    def __init__(self, loop: SimLoop, disks: Mapping[str, Collection[SimDisk]]) -> None:
+    def __init__(self, loop: SimLoop, nodes: Mapping[str, SimNode]) -> None:
         self._loop = loop
-        self._disks = disks
+        self._nodes = nodes
 
     async def run(self, nodes: Collection[str], period_s: float, longest_s: float, end_s: float, seed: str) -> int:
         draw, glitches = random.Random(seed), list[Glitch]()
 
         def begin(node: str) -> None:
             until_s = min(end_s, self._loop.time() + longest_s * SHORTEST ** draw.random())
-            others = [other for other in self._disks if other != node]
+            others = [other for other in self._nodes if other != node]
             peers = draw.choice((others, draw.sample(others, len(others) // 2)))
-            glitches.append(Glitch(draw.choice(KINDS), until_s, peers, partial(_full, self._disks[node])))
+            glitches.append(Glitch(draw.choice(KINDS), until_s, peers, partial(_full, self._nodes[node])))
             GLITCH.set(glitches[-1])
 
         with self._at(WaitPoints(self._loop, draw, period_s), nodes, begin):
@@ -88,7 +88,9 @@ class Glitching:
 
 
 @contextmanager
-def _full(disks: Collection[SimDisk]) -> Iterator[None]:
+def _full(node: SimNode) -> Iterator[None]:
+    """Not while it starts: it may refuse to on a full disk, and nobody would start it again."""
+    disks = [node.disk.at(each.path) for each in node.settings.node(node.name).disks if node.is_serving]
     rooms = {disk: disk.room_bytes for disk in disks}
     for disk in disks:
         disk.leave_room(0)

@@ -67,10 +67,8 @@ class Inside:
 
     def __init__(self, running: Running) -> None:
         self.running = running
-        store = running._store
-        assert isinstance(store, Disks | RegisterStore)
-        self.store = store
-        self._all = store._all if isinstance(store, Disks) else (store,)
+        self.store = store = cast("Disks | RegisterStore", running._store)
+        self._all = store._all if type(store) is Disks else (cast(RegisterStore, store),)
 
     @property
     def is_whole(self) -> bool:

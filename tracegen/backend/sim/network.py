@@ -31,6 +31,8 @@ WINDOW_BYTES: Final = 32 * 1024
 """With more than this on its way, the sender of a part must wait."""
 SPLIT_EVERY: Final = 7
 """One in this many deliveries arrives in two pieces, as TCP knows no messages."""
+BODY_BYTES_MIN: Final = 10_000
+"""A write of this size is taken for a piece of a part or shard."""
 RESET_AFTER_S: Final = {"failed_call": 0.0, "lost_answer": 0.02}
 
 Accept = Callable[[Upgraded, asyncio.Transport, bytes], None]
@@ -53,6 +55,7 @@ class Way:
         self.double = 0.0
         self.overtake = 0.0
         self.alter = 0.0
+        self.bodies_to_alter = 0
         self.passed_bytes = 0
         self.mangled_frames = 0
         self.vanished_bytes = 0  # sent to ends that no longer exist
@@ -181,6 +184,8 @@ class Stream(asyncio.Transport):
             return
         self._deliveries += 1
         at = 0 if self._deliveries % SPLIT_EVERY else self._deliveries // SPLIT_EVERY % max(1, len(data))
+        if data.startswith(SWITCHING):
+            at = len(data) // 2  # as the first delivery, it would never be split
         for piece in (data[:at], data[at:]):
             if piece and not self._is_closed:
                 self._protocol.data_received(piece)
@@ -310,6 +315,9 @@ class SimNetwork:
         if sealed and (way.drop or way.double or way.overtake or way.alter) and len(data) > RECORD.size:
             self._mangle(end, way, data)
             return
+        if way.bodies_to_alter and not sealed and len(data) >= BODY_BYTES_MIN:
+            way.bodies_to_alter -= 1
+            data = data[:-1] + bytes([data[-1] ^ 1])
         at_s = end.in_order_s(self._loop.time() + self.latency_s(way) + len(data) / self._bytes_per_s)
         if sealed:
             if len(data) == RECORD.size:

@@ -45,7 +45,7 @@ from impl.storage.uses import Part
 from tracegen.backend.sim.archive import SimBucket
 from tracegen.backend.sim.audit import digests_in
 from tracegen.backend.sim.disks import SimDisks
-from tracegen.backend.sim.doors import Dialler, NoLock, SimClock, SimRandom
+from tracegen.backend.sim.doors import Dialler, SimClock, SimLock, SimRandom
 from tracegen.backend.sim.inside import Inside, part_in
 from tracegen.backend.sim.loop import OWNER, Owner, SimLoop
 from tracegen.backend.sim.network import SimNetwork
@@ -131,8 +131,9 @@ class SimNode:
         self.later_bodies = settings.bodies
         """The section `bodies` from its second start on."""
         self.on_removed: Callable[[str], None] = lambda file: None
-        self._settings = settings
+        self.settings = settings
         self._table = table
+        self._lock = SimLock(loop)
         self._loop = loop
         self._network = network
         self._bucket = bucket
@@ -174,7 +175,7 @@ class SimNode:
         assert self._now is None, f"{self.name} runs already, and a simulated disk has no lock"
         self.is_dark = False
         if self.has_restarted:
-            self._settings = msgspec.structs.replace(self._settings, bodies=self.later_bodies)
+            self.settings = msgspec.structs.replace(self.settings, bodies=self.later_bodies)
         self._now = _Incarnation(self.name, self._loop)
         return self._until_serving(self._now, is_new)
 
@@ -190,25 +191,25 @@ class SimNode:
         now.running = running
         now.marks = Inside(running).marks_on_disk
         self.check_marks()
-        keys = ClusterKeys(running.node, configured(self._settings.encryption, self._settings.auth.cluster_secret))
+        keys = ClusterKeys(running.node, configured(self.settings.encryption, self.settings.auth.cluster_secret))
         encryption = Encryption(running.node, keys, self._random)
         now.api = NativeApi(running.node, encryption)
         directory = Directory(running.node, KeyRing(KEYS), keys, self.clock, self._random)
         verifier = Verifier(directory.ring, None, simple_keys=True, directory=directory)
         s3 = S3Api(
             running.node,
-            self._settings.s3,
+            self.settings.s3,
             verifier,
             self.clock,
             iam=IamApi(running.node, verifier).handle,
             encryption=encryption,
         )
         of_archive = ArchiveApi(running.node, running.tiering).routes() if running.tiering is not None else ()
-        guard = Guard(running.node, verifier, self.clock, self._settings.native, MonitoringSettings(), s3.bucket_guard)
+        guard = Guard(running.node, verifier, self.clock, self.settings.native, MonitoringSettings(), s3.bucket_guard)
         native = guard.guarded(now.api.routes()) if self.is_guarded else now.api.routes()
         now.all_routes = (*native, *of_archive, *s3.routes())
         lakehouse = Lakehouse(
-            Objects(now.api.writers, encryption, s3.bucket_guard, self._random), verifier, self._settings
+            Objects(now.api.writers, encryption, s3.bucket_guard, self._random), verifier, self.settings
         )
         now.all_routes += lakehouse.routes
         now.routes = HotRoutes(now.all_routes)
@@ -273,14 +274,14 @@ class SimNode:
     def command(self, prepare: Callable[[Settings, ClusterTable, str, Doors], None]) -> str:
         """Do what `start --init` or `start --restored` does. Returns the refusal, or ""."""
         try:
-            prepare(self._settings, self._table, self.name, self._doors(is_new=False))
+            prepare(self.settings, self._table, self.name, self._doors(is_new=False))
         except AmberioError as error:
             return str(error)
         return ""
 
     async def _start(self, is_new: bool) -> Running:
         log = structlog.get_logger("amberio")
-        return await start_node(self._settings, self._table, self.name, log, self._doors(is_new))
+        return await start_node(self.settings, self._table, self.name, log, self._doors(is_new))
 
     def _doors(self, is_new: bool) -> Doors:
         return Doors(
@@ -288,7 +289,7 @@ class SimNode:
             random=self._random,
             disk=self.disk,
             network=Dialler(self._network, self.name),
-            lock=NoLock,
+            lock=lambda _: self._lock,
             archive=self._open_archive,
             log_tier=self.log_tier,
             disk_at=self.disk.at,
@@ -308,7 +309,7 @@ class SimNode:
 
     async def _open_archive(self, settings: ArchiveSettings, was_there: bool) -> Archive:
         assert self._bucket is not None, f"{self.name} asks for an archive that the scenario does not have"
-        if not was_there and (self.disk.is_replaced or self._settings.node(self.name).is_added):
+        if not was_there and (self.disk.is_replaced or self.settings.node(self.name).is_added):
             self.violations[f"{self.name} came later, and would take an unmounted directory for a new archive"] = None
         bucket = self.directory(self.name, was_there) if self.directory else self._bucket.access(self.name)
         return RemoteArchive(bucket, self._archive_limits, self.clock, self._random)
@@ -321,6 +322,8 @@ class SimNode:
         if now.serving:
             await asyncio.wait(now.serving.values(), timeout=DRAIN_S)
         await running.close()
+        if self._lock.released_s != self._loop.time():
+            self.violations[f"{self.name} has not kept its directories locked until it had closed them"] = None
         for task in now.owner.unfinished():
             if _function_of(task).endswith((*ENDLESS, ".close")) and not task.cancelling():
                 self.violations[f"{self.name} has closed its disks, and goes on in {_function_of(task)}"] = None
@@ -448,7 +451,7 @@ class SimNode:
         if inside is None or part is None:
             return
         for use in inside.uses(part[0]).get(part, ()):
-            if not use.is_archived or not self._settings.archive.evict_above_bytes:
+            if not use.is_archived or not self.settings.archive.evict_above_bytes:
                 self.violations[f"{self.name} has deleted the part {part[1][:12]}, which {use.path} needs"] = None
 
     async def _serve(

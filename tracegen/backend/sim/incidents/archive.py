@@ -1,6 +1,7 @@
 """Incidents in which the archive refuses, loses or spoils objects (docs/archive.md)."""
 
 import asyncio
+import shutil
 from collections import Counter
 from dataclasses import replace
 from typing import Final
@@ -210,6 +211,34 @@ async def import_meets_an_outage(site: Site) -> None:
     await asyncio.sleep(A_WHILE_S)
 
 
+async def shipment_takes_too_long(site: Site) -> None:
+    """A write-through to an archive that is too slow may be tried again. It is not set aside as refused."""
+    await site.put("a", size_bytes=1)
+    site.archive.way("n1").faults.slow_s = 0.3
+    site.bodies["a"] = b"slow"
+    await site.must(503, "PUT", "a", b"slow")
+    expect("what is set aside", await _set_aside(site), [])
+    site.archive.way("n1").faults.slow_s = 0.0
+
+
+async def index_has_gaps(site: Site) -> None:
+    """The archive's index has every object, also beyond pages of rows that it leaves out."""
+    for bucket in ("one", "two", "three", "four"):
+        await site.create(bucket)
+    await site.put("!", "a", "b", "c", size_bytes=1)
+    expect("the index", await site.listed(f"{STATE}/index"), [*site.bodies])
+
+
+async def directory_is_changed(site: Site) -> None:
+    """Another directory in the configuration is a new archive, and not a missing mount."""
+    assert site.directory is not None
+    await asyncio.sleep(1)
+    shutil.rmtree(site.directory.root)
+    site.directory.root.mkdir()
+    await site.reconfigure("n1", "archive", directory=site.directory.root)
+    await site.put("a")
+
+
 async def _next_request(site: Site, operation: str) -> None:
     before = site.archive.requests[operation]
     await until(f"a {operation} arrives", lambda: site.archive.requests[operation] > before, AT_ONCE_S)
@@ -243,4 +272,7 @@ INCIDENTS: Final = {
     "refusal-comes-late": Incident(refusal_comes_late, ONE, replace(BACK, settings={"refused_again_s": 3600})),
     "import-meets-an-outage": Incident(import_meets_an_outage, THREE, IMPORTING, EXISTING),
     "archive-asks-for-time": Incident(archive_asks_for_time, ONE, BACK),
+    "shipment-takes-too-long": Incident(shipment_takes_too_long, ONE, replace(THROUGH, request_life_s=0.5)),
+    "index-has-gaps": Incident(index_has_gaps, ONE, BACK),
+    "directory-is-changed": Incident(directory_is_changed, ONE, replace(BACK, kind="directory")),
 }

@@ -10,7 +10,7 @@ from itertools import count
 from typing import Final
 
 from tracegen.backend.face import Answer
-from tracegen.backend.sim.incidents.site import LARGE, Site, expect
+from tracegen.backend.sim.incidents.site import LARGE, Site, expect, versioning
 from tracegen.backend.sim.incidents.version import (
     CHECKSUM,
     ENCRYPTION,
@@ -134,8 +134,7 @@ class Bucket:
     async def switch_versioning(self) -> None:
         """Enable or suspend it."""
         self._versioning = "Suspended" if self._versioning == "Enabled" else "Enabled"
-        document = xml(VersioningConfiguration=xml(Status=self._versioning))
-        await self._site.must(200, "PUT", f"/{NAME}?versioning", document.encode())
+        await self._site.must(200, "PUT", f"/{NAME}?versioning", versioning(self._versioning).encode())
 
     async def begin_upload(self) -> None:
         """Send a part, and perhaps copy one. The upload stays open."""

@@ -1,11 +1,13 @@
-"""Incidents in which every copy of something is lost (docs/bit-rot.md, docs/erasure-coding.md)."""
+"""Incidents in which copies are spoilt, or every copy is lost (docs/bit-rot.md, docs/erasure-coding.md)."""
 
 import asyncio
 from dataclasses import replace
+from pathlib import Path
 from typing import Final
 
 from tracegen.archive.shape import ArchiveShape
 from tracegen.backend.sim.incidents.site import A_WHILE_S, Incident, Site, expect, until
+from tracegen.backend.sim.vfs import is_intact
 from tracegen.scenario import ClusterShape
 from tracegen.systems.amberio.workload.native import BLOBS
 
@@ -127,6 +129,38 @@ async def stripes_are_watched(site: Site) -> None:
     await until("none is damaged", lambda: not site.metric("stripes_damaged"))
 
 
+async def body_is_altered_on_its_way(site: Site) -> None:
+    """Bytes that were altered between two nodes are neither stored nor served."""
+    ways = site.cluster.network.ways
+    ways["n1", "n2"].bodies_to_alter = ways["n1", "n3"].bodies_to_alter = 1
+    await site.put("a", at="n1")
+    files = (file for node in site.cluster.nodes for file in site.cluster.disk(node).files(site.digest("a")))
+    expect(
+        "the files with other bytes", [name for name, content in files if not is_intact(Path(name).name, content)], []
+    )
+    await site.put("a")
+    site.lose_body("a", "n1")
+    ways["n2", "n1"].bodies_to_alter = ways["n3", "n1"].bodies_to_alter = 1
+    answer = await site.ask("GET", "a", at="n1")
+    expect("whether other bytes are served", answer.status == 200 and answer.body != site.bodies["a"], False)
+    ways["n2", "n1"].bodies_to_alter = ways["n3", "n1"].bodies_to_alter = 0
+    await site.put("a")
+
+
+async def shards_are_misplaced(site: Site) -> None:
+    """Wherever the shards of a stripe have got to, each node ends up with one of them."""
+    await site.put(*map(str, range(12)))
+    await site.stop(*(nodes := site.cluster.nodes))
+    shards = [(node, *file) for node in nodes for file in site.cluster.disk(node).files("/shards/")]
+    for path in site.bodies:
+        site.lose_body(path)
+    for node, name, content in shards:
+        for other in site.chance.sample(nodes, site.chance.randint(1, 2)):
+            site.cluster.disk(other).write_durably(Path(name.replace(f"/{node}/", f"/{other}/")), [content])
+    await site.start(*nodes)
+    await until("all stripes are spread", lambda: all(site.holders(path) == [*nodes] for path in site.bodies))
+
+
 THREE: Final = ClusterShape(slots=1, parts_grace_s=2.0)
 CODED: Final = replace(THREE, code="rs 2+1")
 ONE: Final = replace(THREE, nodes=1, factor=1, min_write_replicas=1)
@@ -146,4 +180,7 @@ INCIDENTS: Final = {
     "copy-mended-by-hand": Incident(mended_by_hand, replace(THREE, heal_every_s=0)),
     "shard-mended-by-hand": Incident(mended_by_hand, replace(CODED, heal_every_s=0)),
     "stripes-are-watched": Incident(stripes_are_watched, CODED),
+    "part-is-altered-on-its-way": Incident(body_is_altered_on_its_way, ClusterShape(slots=1)),
+    "shard-is-altered-on-its-way": Incident(body_is_altered_on_its_way, ClusterShape(slots=1, code="rs 2+1")),
+    "shards-are-misplaced": Incident(shards_are_misplaced, replace(THREE, nodes=4, code="rs 2+2")),
 }

@@ -16,7 +16,7 @@ from tracegen.archive.face import Existing
 from tracegen.archive.shape import KEY_PREFIX, ArchiveShape
 from tracegen.backend.sim.incidents.bucket import KEYS, NAME, SIZES, Bucket
 from tracegen.backend.sim.incidents.site import A_WHILE_S, LARGE, Broken, Incident, Site, expect, until
-from tracegen.backend.sim.incidents.version import ENCRYPTION, PLAIN, Version, texts
+from tracegen.backend.sim.incidents.version import ENCRYPTION, PLAIN, Version, begin_upload
 from tracegen.scenario import ClusterShape
 from tracegen.systems.amberio.archive import metadata
 
@@ -56,13 +56,26 @@ async def upload_is_left_open(site: Site) -> None:
     """All replicas keep the part of an open upload, also those that hold no record of any upload."""
     await site.must(200, "PUT", f"/{NAME}")
     for path in (f"{NAME}/{key}" for key in KEYS):
-        upload = f"/{path}?uploadId={texts(await site.must(200, 'POST', f'/{path}?uploads'), 'UploadId')[0]}"
+        upload = await begin_upload(site, path)
         site.bodies[path] = body = site.chance.randbytes(LARGE)
         await site.must(200, "PUT", f"{upload}&partNumber=1", body)
         await asyncio.sleep(2 * A_WHILE_S)
         expect("the copies of the part", len(site.holders(path)), 3)
         await site.must(204, "DELETE", upload)
         site.bodies[path] = None
+
+
+async def uploads_outlive_a_disk(site: Site) -> None:
+    """A new disk gets the parts of all open uploads, in however many slots."""
+    await site.create(NAME)
+    for path in (f"{NAME}/{number}" for number in range(8)):
+        site.bodies[path] = body = site.chance.randbytes(LARGE)
+        await site.must(200, "PUT", f"{await begin_upload(site, path)}&partNumber=1", body)
+    await site.stop("n1")
+    await site.cluster.lose_disk("n1")
+    await site.start("n1")
+    expect("the uploads whose part n1 lacks", [path for path in site.bodies if "n1" not in site.holders(path)], [])
+    site.bodies.clear()
 
 
 class _Series:
@@ -198,4 +211,8 @@ INCIDENTS: Final = {
         rebuilt_from_the_archive, replace(SHAPE, nodes=3, spares=0), replace(EVICTING, holds=1), seeds=SEEDS
     ),
     "mixed-with-imports": Incident(mixed, SHAPE, replace(EVICTING, mode="write_through", holds=1), EXISTING, SEEDS),
+    "uploads-outlive-a-disk": Incident(uploads_outlive_a_disk, ClusterShape(slots=256)),
+    "rebuilt-from-a-directory": Incident(
+        rebuilt_from_the_archive, replace(SHAPE, nodes=3, spares=0), replace(EVICTING, kind="directory", holds=1)
+    ),
 }

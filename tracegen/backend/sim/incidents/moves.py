@@ -145,6 +145,60 @@ async def only_disk_is_lost_as_a_move_ends(site: Site) -> None:
     await site.change("settle")
 
 
+async def founders_are_replaced(site: Site) -> None:
+    """Nodes that were added, and have not restarted since, scrub, heal, and notice an old copy of a disk."""
+    await site.change("add n4 n5 n6, remove n1 n2 n3; settle")
+    await site.stop("n1", "n2", "n3")
+    await site.put("a")
+    await site.cluster.copy_disk("n6")
+    site.cluster.disk("n4").rot()
+    await until("n4 has a good copy", lambda: site.bodies["a"] in site.cluster.sim_node("n4").parts().values())
+    with site.cut_off("n5"):
+        await site.put("b", at="n4")
+        await asyncio.sleep(A_WHILE_S)
+    await until("n5 has caught up", lambda: "b" in site.rows("n5"))
+    await site.stop("n6")
+    site.cluster.numbered_disks("n6")[1].put_back()
+    await site.start("n6")
+    expect("whether n6 has begun a new life", Inside(site.running("n6")).store.life > 1, True)
+
+
+async def write_quorum_is_raised(site: Site) -> None:
+    """A change of the write quorum alone takes effect."""
+    await site.change("factor 3 3; settle")
+    await site.stop("n3")
+    await site.must(503, "PUT", "a", b"on two nodes")
+    await site.start("n3")
+    await site.put("a")
+
+
+async def node_dies_during_a_recovery(site: Site) -> None:
+    """A node with a new disk does not wait for another once that is declared dead."""
+    await site.put("a")
+    replicas = site.running("n1").node.locate("a")[1].nodes
+    (other,) = set(site.cluster.nodes) - set(replicas)
+    await site.stop(replicas[-1])
+    await site.cluster.lose_disk(replicas[-1])
+    await site.cluster.start_node(replicas[-1])
+    await site.cluster.kill(other)
+    await site.change(f"sleep 1; dead {other}; settle")
+    await until("all replicas are ready", lambda: set(site.ready()) == set(replicas))
+
+
+async def clients_never_pause(site: Site) -> None:
+    """A move ends although a node always has a request in progress."""
+
+    async def keep_writing(path: str) -> None:
+        while not moving.done():
+            await site.ask("PUT", path, b"busy", at="n1")
+        await site.put(path)
+
+    await site.put(*PATHS)
+    site.cluster.disk("n1").delay_s = site.cluster.disk("n2").delay_s = 0.05
+    moving = asyncio.create_task(site.change("sleep 2; limit 100000; replace n3 n4; settle"))
+    await asyncio.gather(moving, *map(keep_writing, "abc"))
+
+
 WITH_A_SPARE: Final = ClusterShape(nodes=4, spares=1, slots=4, parts_grace_s=2.0)
 UNHEALED: Final = replace(WITH_A_SPARE, heal_every_s=0)
 TWO_DISKS: Final = replace(UNHEALED, disks_per_node=2, slots=8)
@@ -161,4 +215,8 @@ INCIDENTS: Final = {
     ),
     "operators-race": Incident(operators_race, ClusterShape(slots=1)),
     "row-rots-that-has-moved": Incident(row_rots_that_has_moved, WITH_A_SPARE),
+    "founders-are-replaced": Incident(founders_are_replaced, replace(WITH_A_SPARE, nodes=6, spares=3, slots=1)),
+    "write-quorum-is-raised": Incident(write_quorum_is_raised, ClusterShape(slots=1)),
+    "node-dies-during-a-recovery": Incident(node_dies_during_a_recovery, ClusterShape(4, slots=1)),
+    "clients-never-pause": Incident(clients_never_pause, UNHEALED),
 }

@@ -5,7 +5,7 @@ from functools import partial
 from typing import Final
 
 from impl.node.life.opening import accept_copies, initialise
-from tracegen.backend.sim.incidents.site import A_WHILE_S, Incident, Site, expect
+from tracegen.backend.sim.incidents.site import A_WHILE_S, Incident, Site, expect, until
 from tracegen.scenario import ClusterShape
 from tracegen.systems.amberio.workload.native import WRITE_ID
 
@@ -101,6 +101,32 @@ async def ballots_have_run_ahead(site: Site) -> None:
     await site.put("a", at=next(node for node in site.cluster.nodes if node not in replicas))
 
 
+async def init_follows_a_lost_disk(site: Site) -> None:
+    """--init is refused on a node that has lost only one of its disks."""
+    await site.put("a", "b", "c")
+    for disk in site.cluster.numbered_disks("n1").values():
+        await site.stop("n1")
+        disk.empty()
+        expect("whether --init is refused", "without --init" in site.cluster.sim_node("n1").command(initialise), True)
+        await site.start("n1")
+
+
+async def old_copy_starts_alone(site: Site) -> None:
+    """A node that started on an old copy while the others were down stops once they are back, however busy it was."""
+    await site.put("a")
+    await site.cluster.copy_disk("n1")
+    await site.put("a")
+    await asyncio.sleep(2)
+    await site.stop(*site.cluster.nodes)
+    site.cluster.numbered_disks("n1")[1].put_back()
+    await site.cluster.start_node("n1")
+    for _ in range(10):
+        await site.must(503, "PUT", "b", b"refused", at="n1")
+    await site.start("n2", "n3")
+    await until("n1 has stopped", lambda: site.cluster.state("n1") == "gone")
+    await site.start("n1")
+
+
 THREE: Final = ClusterShape(slots=4)
 INCIDENTS: Final = {
     "cluster-is-restored": Incident(cluster_is_restored, THREE),
@@ -112,4 +138,6 @@ INCIDENTS: Final = {
     "stranger-is-emptied": Incident(stranger_is_emptied, ClusterShape(4, slots=4, spares=1)),
     "answer-is-lost-with-the-power": Incident(answer_is_lost_with_the_power, THREE),
     "ballots-have-run-ahead": Incident(ballots_have_run_ahead, ClusterShape(4, slots=1)),
+    "init-follows-a-lost-disk": Incident(init_follows_a_lost_disk, ClusterShape(slots=4, disks_per_node=2)),
+    "old-copy-starts-alone": Incident(old_copy_starts_alone, THREE),
 }

@@ -7,7 +7,18 @@ from pathlib import Path
 from typing import Final
 
 from tracegen.backend.sim.cluster import SimCluster
-from tracegen.backend.sim.incidents import archive, clocks, losses, mixed, moves, restores, stale
+from tracegen.backend.sim.incidents import (
+    archive,
+    clocks,
+    evictions,
+    leaks,
+    losses,
+    mixed,
+    moves,
+    requests,
+    restores,
+    stale,
+)
 from tracegen.backend.sim.incidents.directory import Directory
 from tracegen.backend.sim.incidents.site import Broken, Incident, Site, expect
 from tracegen.backend.sim.loop import SimLoop, Stuck, no_collection
@@ -17,7 +28,7 @@ from tracegen.places import IN_MEMORY, RunPlaces
 
 INCIDENTS: Final[Mapping[str, Incident]] = {
     name: incident
-    for subject in (losses, stale, moves, restores, clocks, archive, mixed)
+    for subject in (losses, stale, moves, restores, clocks, archive, evictions, requests, leaks, mixed)
     for name, incident in subject.INCIDENTS.items()
 }
 SIMULATED_S_MAX: Final = 600.0

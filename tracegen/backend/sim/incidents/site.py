@@ -3,11 +3,12 @@
 import asyncio
 import hashlib
 import random
-from collections.abc import Awaitable, Callable, Coroutine
-from contextlib import closing
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from contextlib import closing, contextmanager
 from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
 from impl.archive.face import Archived
 from impl.model import INLINE_BODY_BYTES_MAX
@@ -23,6 +24,7 @@ from tracegen.backend.sim.incidents.directory import Directory
 from tracegen.backend.sim.inside import Inside
 from tracegen.errors import HarnessError, Lost, NotSent
 from tracegen.scenario import ClusterShape
+from tracegen.systems.amberio.drills.drill import xml
 from tracegen.systems.amberio.workload.native import BLOBS
 
 LARGE: Final = INLINE_BODY_BYTES_MAX + 1
@@ -56,6 +58,11 @@ async def until(what: str, holds: Callable[[], object], every_s: float = LOOK_S)
             return
         await asyncio.sleep(every_s)
     raise Broken(f"it takes more than {PATIENCE_S:g} s until {what}")
+
+
+def versioning(status: str) -> str:
+    """The document that gives a bucket's versioning this status."""
+    return xml(VersioningConfiguration=xml(Status=status))
 
 
 class Site:
@@ -95,6 +102,12 @@ class Site:
             await asyncio.sleep(LOOK_S)
         raise Broken(f"{method} {target:.100} is answered with {answer.status} {answer.body[:300]!r}, and not {status}")
 
+    async def create(self, bucket: str, **settings: str) -> None:
+        """Create a bucket, and put each of these documents at the subresource of its name."""
+        await self.must(200, "PUT", f"/{bucket}")
+        for name, document in settings.items():
+            await self.must((200, 204), "PUT", f"/{bucket}?{name}", document.encode())
+
     async def put(self, *paths: str, size_bytes: int = LARGE, at: str = "") -> None:
         """Write new bytes to each path, and leave all replicas the time to take them."""
         for path in paths:
@@ -119,11 +132,11 @@ class Site:
         """The decoded answer to a GET."""
         return msgspec.json.decode((await self.must(200, "GET", target, at=at)).body)
 
-    async def listed(self) -> list[str]:
-        """All paths that have an object, listed two at a time."""
-        pages = [await self.json(f"{BLOBS}?limit=2")]
+    async def listed(self, target: str = BLOBS) -> list[str]:
+        """All paths that have an object, or those of another native list, two at a time."""
+        pages = [await self.json(f"{target}?limit=2")]
         while cursor := pages[-1]["next_cursor"]:
-            pages.append(await self.json(f"{BLOBS}?limit=2&cursor={cursor}"))
+            pages.append(await self.json(f"{target}?limit=2&cursor={cursor}"))
         return [item["path"] for page in pages for item in page["items"]]
 
     # -- as an operator
@@ -144,6 +157,13 @@ class Site:
             f"the health check passes on {', '.join(nodes)}", lambda: set(nodes) <= set(self.ready()), AT_ONCE_S
         )
         await asyncio.sleep(settle_s)
+
+    async def reconfigure(self, node: str, section: str, **settings: object) -> None:
+        """Restart a node with other settings in one section."""
+        await self.stop(node)
+        one = self.cluster.sim_node(node)
+        one.settings = replace(one.settings, **{section: replace(getattr(one.settings, section), **settings)})
+        await self.start(node)
 
     async def restore_all(self) -> None:
         """Start all nodes from the copies of their disks, with --restored."""
@@ -246,6 +266,16 @@ class Site:
         for disk in self.cluster.numbered_disks(node).values():
             disk.is_failing = False
 
+    @contextmanager
+    def cut_off(self, node: str) -> Iterator[None]:
+        """Within this context, no other node reaches this one, or hears from it."""
+        wires = [self.cluster.wire(*link) for link in self.cluster.network.ways if node in link]
+        for wire in wires:
+            wire.cut()
+        yield
+        for wire in wires:
+            wire.open()
+
     def rows(self, node: str) -> dict[str, int]:
         """The generation in each row of a node; 0 if the row has rotted."""
         return {row.path: row.register.generation if row.register else 0 for row in Inside(self.running(node)).rows}
@@ -260,8 +290,12 @@ class Site:
             for disk, name in self._files(node, path):
                 self.cluster.numbered_disks(node)[disk].drop(name)
 
+    def digest(self, path: str) -> str:
+        """What the files of a LARGE body have in their names."""
+        return hashlib.sha256(self.bodies[path] or b"").hexdigest()
+
     def _files(self, node: str, path: str) -> list[tuple[int, str]]:
-        digest, disks = hashlib.sha256(self.bodies[path] or b"").hexdigest(), self.cluster.numbered_disks(node)
+        digest, disks = self.digest(path), self.cluster.numbered_disks(node)
         return [(number, name) for number, disk in disks.items() for name, _ in disk.files(digest)]
 
 

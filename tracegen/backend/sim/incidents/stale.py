@@ -4,11 +4,13 @@ Of three replicas, only one can then tell the truth, so a mistake is not outvote
 """
 
 import asyncio
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
+from impl.errors import NoQuorum
 from impl.node.request.uploads import HEDGE_S
-from tracegen.backend.sim.incidents.site import A_WHILE_S, Incident, Site, expect, until
+from tracegen.backend.sim.incidents.site import A_WHILE_S, Incident, Site, expect, until, versioning
 from tracegen.backend.sim.incidents.version import texts
 from tracegen.scenario import ClusterShape
 from tracegen.systems.amberio.workload.native import BLOBS
@@ -70,6 +72,27 @@ async def last_copy_is_slow(site: Site) -> None:
     await site.durability("n1", mends=True)
 
 
+async def stale_node_has_promised(site: Site) -> None:
+    """A node that has only made promises for some paths takes over their versions, also those below a marker."""
+    await site.create(BUCKET, versioning=versioning("Enabled"))
+    await site.stop("n3")
+    await site.put(f"{BUCKET}/live", f"{BUCKET}/marked")
+    await site.delete(f"{BUCKET}/marked")
+    await site.stop("n1", "n2")
+    await site.cluster.start_node("n3")
+    for path in site.bodies:
+        await site.at("n3", _fail_to_read(site, path))
+    await site.start("n1", "n2")
+    await until("n3 has caught up", lambda: all(site.rows("n3").get(path) for path in site.bodies))
+
+
+async def _fail_to_read(site: Site, path: str) -> bool:
+    """A request would not get past its bucket."""
+    with suppress(NoQuorum):
+        await site.running("n3").node.head(path)
+    return True
+
+
 async def _miss_writes(site: Site) -> None:
     def paths(*prefixes: str) -> list[str]:
         return [f"{BUCKET}/{prefix}/{number}" for prefix in prefixes for number in range(KEYS)]
@@ -107,4 +130,5 @@ INCIDENTS: Final = {
     "stale-beside-a-failed-disk": Incident(stale_beside_a_failed_disk, replace(UNHEALED, disks_per_node=2)),
     "stale-node-is-left-alone": Incident(stale_node_is_left_alone, HEALING),
     "last-copy-is-slow": Incident(last_copy_is_slow, UNHEALED),
+    "stale-node-has-promised": Incident(stale_node_has_promised, HEALING),
 }

@@ -22,6 +22,7 @@ HEADERS: Final = (
     {
         **PLAIN,
         "expires": "0",
+        "x-amz-meta-encoded": "=?UTF-8?B?YQ==?=",
         "content-disposition": 'attachment; filename="50%.txt"',
         "x-amz-meta-colour": "ambr\xc3\xa9",
     },
@@ -62,6 +63,11 @@ def etag_of(body: bytes, parts: tuple[bytes, ...] = ()) -> str:
 def texts(answer: Answer, name: str) -> list[str]:
     """The text of each element of this name."""
     return [each.text or "" for each in ElementTree.fromstring(answer.body).iterfind(f".//{{*}}{name}")]
+
+
+async def begin_upload(site: Site, path: str) -> str:
+    """The target of a new multipart upload."""
+    return f"/{path}?uploadId={texts(await site.must(200, 'POST', f'/{path}?uploads'), 'UploadId')[0]}"
 
 
 class Reading:

@@ -12,6 +12,7 @@ They follow the scenario's `changes`, each request at a node chosen by chance:
     settle                  wait until all slots have moved
     removed n2              wait until it is
     sleep 1.5
+    churn 20                so many new epochs in a row, which change only the limit
     random                  two operators at once, with any changes, until the load ends
 
 In the end all nodes are added, so that the usual checks apply. The cluster must then settle.
@@ -81,6 +82,9 @@ class Operators(ABC):
         match step.split():
             case ["random"]:
                 await asyncio.gather(self._improvise(), self._improvise())
+            case ["churn", epochs]:
+                for epoch in range(int(epochs)):
+                    await self.run(f"limit {10**8 + epoch}")
             case ["settle"]:
                 while await self.unsettled() and not self._is_over:  # noqa: ASYNC110 # many things end this
                     await asyncio.sleep(AGAIN_S)

@@ -14,7 +14,7 @@ GUEST_KEY: Final = {"access_key_id": "guest", "secret": "the-key-of-a-second-acc
 TRIES: Final = 4
 """How often a session is used at each step, so that most nodes have it in their cache."""
 _ASSUME: Final = {"Effect": "Allow", "Action": "sts:AssumeRole"}
-_HOST, _GUEST = ({"x-access-key": key["access_key_id"], "x-secret-key": key["secret"]} for key in (KEY, GUEST_KEY))
+AS_HOST, AS_GUEST = ({"x-access-key": key["access_key_id"], "x-secret-key": key["secret"]} for key in (KEY, GUEST_KEY))
 
 
 class RolesDrill(Drill):
@@ -24,9 +24,9 @@ class RolesDrill(Drill):
         """Create the guest's user."""
         self._ended = 0
         policy = json.dumps({"Statement": _ASSUME | {"Resource": "*"}})
-        user = await self._call(_GUEST, "CreateUser", UserName="visitor")
-        await self._call(_GUEST, "PutUserPolicy", UserName="visitor", PolicyName="own", PolicyDocument=policy)
-        key = await self._call(_GUEST, "CreateAccessKey", UserName="visitor")
+        user = await self._call(AS_GUEST, "CreateUser", UserName="visitor")
+        await self._call(AS_GUEST, "PutUserPolicy", UserName="visitor", PolicyName="own", PolicyDocument=policy)
+        key = await self._call(AS_GUEST, "CreateAccessKey", UserName="visitor")
         if user is None or key is None:
             raise HarnessError("the guest's user cannot be created, though there is no fault yet")
         self._visitor = headers_of(key["AccessKey"])
@@ -40,7 +40,7 @@ class RolesDrill(Drill):
         assumed = await self._call(self._visitor, "AssumeRole", RoleArn=made["Role"]["Arn"], RoleSessionName="drill")
         if assumed is None or not await self._is_admitted(session := headers_of(assumed["Credentials"])):
             return
-        if await self._call(_HOST, "DeleteRole", RoleName=name) is None:
+        if await self._call(AS_HOST, "DeleteRole", RoleName=name) is None:
             return
         self._ended += 1
         if await self._is_admitted(session):
@@ -53,7 +53,7 @@ class RolesDrill(Drill):
         return [] if self._ended else ["no role with a working session was ever deleted"]
 
     async def _create(self, name: str) -> Any:
-        return await self._call(_HOST, "CreateRole", RoleName=name, AssumeRolePolicyDocument=self._trust)
+        return await self._call(AS_HOST, "CreateRole", RoleName=name, AssumeRolePolicyDocument=self._trust)
 
     async def _is_admitted(self, session: Mapping[str, str]) -> bool:
         results = [await self._call(session, "GetCallerIdentity") for _ in range(TRIES)]

@@ -1,0 +1,61 @@
+"""Glitches hit rare places as often as common ones, and only the task that they are aimed at."""
+
+import asyncio
+import random
+from collections import Counter
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tracegen import scenario as scenarios
+from tracegen.backend.sim.glitch import GLITCH, Glitch
+from tracegen.backend.sim.glitching import WaitPoints
+from tracegen.backend.sim.loop import SimLoop
+from tracegen.swarm.trial import try_seed
+
+
+@pytest.fixture
+def loop() -> Iterator[SimLoop]:
+    yield (made := SimLoop())
+    made.let_go()
+
+
+def test_a_rare_wait_point_is_drawn_as_often_as_a_common_one(loop: SimLoop) -> None:
+    server: dict[str, Any] = {"__name__": "impl.example", "points": WaitPoints(loop, random.Random(1), period_s=100)}
+    exec("def rare(): return points.is_drawn()\ndef common(): return points.is_drawn()", server)
+    drawn = Counter[str]()
+
+    async def reach() -> None:
+        for second in range(10_000):
+            await asyncio.sleep(1)
+            name = "common" if second % 20 else "rare"
+            drawn[name] += server[name]()
+
+    loop.run_until_complete(reach())
+    assert drawn == pytest.approx({"rare": 100, "common": 100}, abs=25)
+
+
+@pytest.mark.parametrize(("threads", "order"), [(1, ["late", "other"]), (2, ["other", "late"])])
+def test_late_work_is_overtaken_only_on_another_thread(loop: SimLoop, threads: int, order: list[str]) -> None:
+    executor, worked = ThreadPoolExecutor(threads), list[str]()
+
+    async def work(name: str, glitch: Glitch | None) -> None:
+        GLITCH.set(glitch)
+        await loop.run_in_executor(executor, worked.append, name)
+
+    async def both() -> None:
+        await asyncio.gather(work("late", Glitch("late_call", 1.0, (), nullcontext)), work("other", None))
+
+    loop.run_until_complete(both())
+    assert worked == order
+
+
+@pytest.mark.simulations
+@pytest.mark.parametrize("name", [name for name in scenarios.names() if name.startswith("glitches-")])
+def test_the_honest_server_bears_them(name: str, tmp_path: Path) -> None:
+    outcome = try_seed(1, (), tmp_path, scenario=scenarios.find(name))
+    assert (outcome.found, outcome.is_adequate) == ((), True)
