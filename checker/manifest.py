@@ -175,10 +175,9 @@ class Answers(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     A write is decided by one of the `proposals`, and answered after an `acknowledgement` with the same value in the
     field `known_by`. A read is answered after a `read`, or after the acknowledgement of a proposal whose operation is
-    `reading`. A page of a list is answered after a `list`. The other fields have the same names as in histories. The
-    system itself writes to paths that begin with `internal`, if that is given; clients write to all others. With one of
-    the `acceptances`, a replica stores a write, so that it may still take effect. A write-through is answered after
-    `archived`. A `read` may name its `replicas`, and in the field `write_replicas` how many of them a write needs.
+    `reading`. A page of a list is answered after a `list`. Other fields are named as in histories. Only the system
+    writes to paths that begin with `internal`. With one of the `acceptances`, a replica stores a write. A write-through
+    is answered after `archived`. A `read` may name its `replicas`, and in `write_replicas` how many a write needs.
     """
 
     proposals: tuple[str, ...]

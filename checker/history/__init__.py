@@ -81,7 +81,7 @@ def check(
 
 
 def _check_replication(traced: Served, about: RunFile) -> Iterator[HistoryFault]:
-    """A replay takes these numbers from the traces. They may change during a run, but begin as configured."""
+    """A replay takes these numbers from the traces. They may change during a run, so one read with them is enough."""
     factor, needed = about.replication.get("factor"), about.replication.get("min_write_replicas")
     if about.replication and traced.replication and (factor, needed) not in traced.replication:
         text = f"run.json has {factor} replicas, of which a write needs {needed}, but the traces have other numbers"
@@ -106,12 +106,12 @@ def unjudged(operations: Sequence[Operation], answers: Answers | None) -> Iterat
     if errors:
         yield f"{errors:,} of {answered:,} answers are errors that need no event, so none was looked for"
     without_id = sum(
-        operation.is_write and not (operation.is_id_traced or operation.request) for operation in operations
+        operation.is_write and not operation.is_id_traced for operation in operations
     )
     if without_id:
         yield (
-            f"{without_id:,} writes have other ids in the traces, so they were looked for by generation, and the "
-            "traces were not searched for writes that no client sent"
+            f"{without_id:,} writes have other ids in the traces, so they were looked for by generation and any "
+            "request id, and the traces were not searched for writes that no client sent"
         )
 
 

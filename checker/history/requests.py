@@ -55,6 +55,7 @@ def _is_asked(served: Served, write: Operation, event: TracedEvent) -> bool:
 
 
 def _check_archived(write: Operation, confirmed: Sequence[TracedEvent]) -> Iterator[HistoryFault]:
-    is_due = write.outcome == "ok" and write.kind in ("put", "copy")
+    """Not for uploads: a completion that is sent again ships without this event."""
+    is_due = write.outcome == "ok" and write.kind in ("put", "copy") and not write.parts
     if is_due and not any(each.generation >= (write.generation or 0) for each in confirmed):
-        yield unserved(write, f"it was written through, but {write.node} did not wait for the archive")
+        yield unserved(write, f"it was written through, but no node waited for the archive")

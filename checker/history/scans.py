@@ -8,8 +8,8 @@ The event of an answer has a digest of the paths in it, and the number of the la
 includes. The replica's own durable events up to there say what the digest must be. The section `answers.scans` of the
 manifest names these events.
 
-The event of a page names the answers that it was merged from. What all of them have alike must be on it. Other paths
-may be: that depends on what was found when the replicas were asked for them.
+The event of a page names the answers that it was merged from. What all of them have alike must be on it, with the
+exception in `_left_out`. Other paths may be: that depends on what was found when the replicas were asked for them.
 """
 
 from bisect import bisect_left, bisect_right, insort
@@ -229,7 +229,7 @@ def _is_cut_off(answer: _Line, text: bytes, decode: Callable[[bytes], _Line]) ->
     """Was the node killed for good before its trace had all steps that the answer includes?"""
     last: defaultdict[int, int] = defaultdict(int)
     for line in text[: text.rfind(b"\n") + 1].splitlines():
-        if b'"commit"' in line:
+        if b'"commit":' in line:
             step = decode(line)
             last[step.disk] = step.commit
     return any(commit > last[disk] for disk, commit in answer.as_of)

@@ -136,7 +136,8 @@ class Served:
                 acknowledged.append((node, place, event))
             elif event.event == answers.read:
                 self.reads[node, event.path, event.request].append((place, event.generation))
-                self.replication.add((len(event.replicas), event.write_replicas))
+                if event.replicas and event.write_replicas:
+                    self.replication.add((len(event.replicas), event.write_replicas))
             elif event.event == answers.list:
                 nodes = frozenset(cause.rsplit(".", 2)[0] for cause in event.cause)
                 page = Page(event.prefix, event.after, event.next_after, event.items, nodes)

@@ -61,7 +61,8 @@ class GrpcConnection:
         self, method: str, target: str, headers: Sequence[tuple[str, str]], body: bytes | None, deadline_s: float
     ) -> Answer:
         _, bucket, key = unquote(target).split("/", 2)
-        fields: dict[str, object] = {_FIELDS[name]: value for name, value in headers if name in _FIELDS}
+        known = ((name, value) for name, value in headers if not name.startswith((_USER, REQUEST_ID)))
+        fields: dict[str, object] = {_FIELDS[name]: value for name, value in known}
         metadata = [(name, value) for name, value in headers if name == REQUEST_ID]
         call = partial(self._call, metadata, deadline_s)
         fields["object"] = {"bucket": bucket, "key": key}
