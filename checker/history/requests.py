@@ -58,4 +58,4 @@ def _check_archived(write: Operation, confirmed: Sequence[TracedEvent]) -> Itera
     """Not for uploads: a completion that is sent again ships without this event."""
     is_due = write.outcome == "ok" and write.kind in ("put", "copy") and not write.parts
     if is_due and not any(each.generation >= (write.generation or 0) for each in confirmed):
-        yield unserved(write, f"it was written through, but no node waited for the archive")
+        yield unserved(write, "it was written through, but no node waited for the archive")
