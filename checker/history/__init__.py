@@ -105,9 +105,7 @@ def unjudged(operations: Sequence[Operation], answers: Answers | None) -> Iterat
     errors = sum(each.outcome == "failed" and not served.is_looked_for(each) for each in operations if each.node)
     if errors:
         yield f"{errors:,} of {answered:,} answers are errors that need no event, so none was looked for"
-    without_id = sum(
-        operation.is_write and not operation.is_id_traced for operation in operations
-    )
+    without_id = sum(operation.is_write and not operation.is_id_traced for operation in operations)
     if without_id:
         yield (
             f"{without_id:,} writes have other ids in the traces, so they were looked for by generation and any "

@@ -14,7 +14,9 @@ from tracegen.scenario import ClusterShape
 OBJECTS: Final = 12
 GROWTH_MAX: Final = OBJECTS // 2
 """Of one attribute on all nodes together. Work in progress makes for some."""
-CACHES: Final = frozenset(("BlockChecksums._of_parts", "Leases._leases", "Uses._recent", "Uses._to_evict"))
+CACHES: Final = frozenset(
+    ("BlockChecksums._of_parts", "Cache._entries", "Leases._leases", "Uses._recent", "Uses._to_evict")
+)
 """Each has a limit of its own, which these runs need not reach."""
 UNUSED: Final = "Uses._unused_since_s"
 
@@ -75,12 +77,11 @@ def _sizes(root: object) -> Counter[str]:
 
 
 SHAPE: Final = ClusterShape(slots=2, heal_every_s=2.0, parts_grace_s=3.0, tombstone_grace_s=4.0)
-ONCE: Final = range(1, 2)
 INCIDENTS: Final = {
-    "garbage-vanishes": Incident(garbage_vanishes, SHAPE, seeds=ONCE),
-    "nothing-leaks": Incident(nothing_leaks, SHAPE, seeds=ONCE),
-    "nothing-leaks-with-stripes": Incident(nothing_leaks, replace(SHAPE, code="rs 2+1"), seeds=ONCE),
+    "garbage-vanishes": Incident(garbage_vanishes, SHAPE),
+    "nothing-leaks": Incident(nothing_leaks, SHAPE),
+    "nothing-leaks-with-stripes": Incident(nothing_leaks, replace(SHAPE, code="rs 2+1")),
     "nothing-leaks-with-an-archive": Incident(
-        nothing_leaks, SHAPE, ArchiveShape("s3", "write_back", evict_above_bytes=1, request_life_s=1.0), seeds=ONCE
+        nothing_leaks, SHAPE, ArchiveShape("s3", "write_back", evict_above_bytes=1, request_life_s=1.0)
     ),
 }
