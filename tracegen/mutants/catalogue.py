@@ -44,11 +44,15 @@ class Change(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Mutant(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A deliberate bug. `caught_by`: at least one of these checks must catch it."""
+    """A deliberate bug. `caught_by`: at least one of these checks must catch it.
+
+    `shown_by` names a scenario that catches it in the simulator, for a mutant that drawn ones rarely or never do.
+    """
 
     change: tuple[Change, ...]
     breaks: str = "(its file does not say)"
     caught_by: tuple[Side, ...] = ("trace", "history", "run", "crash")
+    shown_by: str = ""
 
     @property
     def files(self) -> tuple[str, ...]:

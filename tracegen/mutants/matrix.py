@@ -1,11 +1,11 @@
-"""Which scenario catches which mutant? A scenario is worth its time if it catches one that no cheaper scenario does.
+"""Finds for each scenario a mutant of its own: one that it catches, and no cheaper scenario does.
 
-The scenarios take turns, the cheapest first, with all mutants that are still left. One that catches none of them gets
-generated mutants of code that no cheaper one reaches. The results are kept, so that a later call goes on from there.
+Trying every mutant in every scenario would take weeks, and one witness is enough. Generated mutants come first, as
+their probes rule out most cheaper scenarios without a run. Scenarios that are left get the mutants written for them.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -13,48 +13,101 @@ from typing import Final
 import msgspec
 
 from tracegen.mutants.auto.attempts import Run
-from tracegen.mutants.auto.everywhere import Search
 from tracegen.mutants.auto.operators import Made
-from tracegen.mutants.auto.trying import Runner, append_line, hangs_after_s, read_lines
+from tracegen.mutants.auto.trying import Entry, Runner, append_line, argued, hangs_after_s, read_lines
 from tracegen.mutants.catalogue import Mutant
+from tracegen.mutants.groups import Group, culprits, grouped
 
+CANDIDATES_MAX: Final = 4
+"""The generated mutants that are tried in one scenario."""
+RIVALS_MAX: Final = 12
+"""A generated mutant is no candidate if more cheaper scenarios than this reach it, as each of them costs a run."""
 GROUP_MAX: Final = 64
-"""Large, as a scenario never executes most of the mutants that cheaper ones have left."""
-GENERATED_MAX: Final = 5
+"""Large, as a scenario never executes most of the mutants that were written for others."""
 
 
 class Worth(msgspec.Struct, frozen=True):
-    """What a scenario is good for: the mutants that it catches and no cheaper one does."""
+    """A scenario and the mutants of its own that were found; `accusation` is its finding with the honest server."""
 
     scenario: str
     cpu_s: float
     catches: tuple[str, ...]
+    accusation: str = ""
 
 
-def worths(
-    honest: Sequence[Run], written: Mapping[str, Mutant], generated: Sequence[Made], run: Runner, jobs: int, kept: Path
-) -> Iterator[Worth]:
-    """The worth of each scenario, cheapest first. `honest` has their runs with the probes of the generated mutants."""
-    known = {worth.scenario: worth for worth in read_lines(kept, Worth)}
-    for measured in sorted(honest, key=lambda each: each.cpu_s):
-        if (worth := known.get(measured.attempt.scenario)) is None:
-            catches = _written(measured, written, run, jobs) or _generated(measured, generated, run)
-            append_line(kept, worth := Worth(measured.attempt.scenario, measured.cpu_s, catches))
-        written = {name: mutant for name, mutant in written.items() if name not in worth.catches}
-        generated = [made for made in generated if made.name not in measured.hits]
-        yield worth
+class Matrix:
+    """The search: call `nominate` for all of `scenarios`, then `contest`, then `worth`. Threads may share each stage.
 
+    `honest` has the scenarios' runs with probes. Every run is kept in the file `kept`, and never made twice.
+    """
 
-def _written(honest: Run, mutants: Mapping[str, Mutant], run: Runner, jobs: int) -> tuple[str, ...]:
-    search = Search(mutants, run, lambda _: None, [honest])
-    with ThreadPoolExecutor(jobs) as pool:
-        list(pool.map(partial(search.try_group, honest.attempt), search.groups(GROUP_MAX)))
-    return tuple(sorted(search.caught))
+    def __init__(
+        self, honest: Sequence[Run], written: Mapping[str, Mutant], generated: Sequence[Made], run: Runner, kept: Path
+    ) -> None:
+        self.scenarios = sorted(honest, key=lambda each: each.cpu_s)
+        self._written = written
+        self._generated = [made for made in generated if made.key not in argued()]
+        self._mutants = {**written, **{made.name: Mutant((made.change,)) for made in generated}}
+        self._run, self._kept = run, kept
+        self._runs = {(entry.run.attempt, entry.mutants): entry.run for entry in read_lines(kept, Entry)}
+        self._witnesses: dict[str, Made] = {}
+        self._nominees: dict[str, Run] = {}
+        """The written mutants that their scenario catches, until a cheaper one does."""
 
+    def nominate(self, scenario: Run) -> None:
+        """Look for a generated mutant of its own; failing that, note the written ones that it catches."""
+        if scenario.finding:
+            return
+        for made in self._candidates(scenario):
+            alone, rivals = (made.name,), self._rivals(scenario, made)
+            if self._fails(scenario, alone) and not any(self._fails(rival, alone) for rival in rivals):
+                self._witnesses[scenario.attempt.scenario] = made
+                return
+        for name, mutant in self._written.items():
+            if mutant.shown_by == scenario.attempt.scenario and self._fails(scenario, (name,)):
+                self._nominees[name] = scenario
 
-def _generated(honest: Run, mutants: Sequence[Made], run: Runner) -> tuple[str, ...]:
-    reached = [made for made in mutants if made.name in honest.hits and not honest.finding]
-    for made in sorted(reached, key=lambda made: -honest.hits[made.name])[:GENERATED_MAX]:
-        if run(honest.attempt, [made.change], hangs_after_s(honest)).finding:
-            return (f"{made.file}:{made.line} ({made.what})",)
-    return ()
+    def contest(self, scenario: Run) -> None:
+        """Strike off the nominees of dearer scenarios that this one catches, too."""
+        if scenario.finding:
+            return
+        dearer = {name for name, owner in self._nominees.copy().items() if owner.cpu_s > scenario.cpu_s}
+        known = {names: run.finding for (at, names), run in self._runs.copy().items() if at == scenario.attempt}
+        dearer.difference_update(*(names for names, finding in known.items() if not finding))
+        caught = {name for name in dearer if (name,) in known}
+        for group in grouped({name: self._written[name].places() for name in sorted(dearer - caught)}, GROUP_MAX):
+            caught.update(name for name, _ in culprits(group, partial(self._fails, scenario)))
+        for name in caught:
+            self._nominees.pop(name, None)
+
+    def worth(self, scenario: Run) -> Worth:
+        name = scenario.attempt.scenario
+        catches = sorted(mutant for mutant, owner in self._nominees.items() if owner is scenario)
+        if made := self._witnesses.get(name):
+            catches.append(f"{made.file}:{made.line} ({made.what})")
+        return Worth(name, scenario.cpu_s, tuple(catches), scenario.finding)
+
+    def _rivals(self, scenario: Run, made: Made) -> list[Run]:
+        """The cheaper scenarios in which the mutant makes a difference, those first where it does so most often."""
+        cheaper = (each for each in self.scenarios if each.cpu_s < scenario.cpu_s and not each.finding)
+        return sorted((each for each in cheaper if made.name in each.hits), key=lambda each: -each.hits[made.name])
+
+    def _candidates(self, scenario: Run) -> list[Made]:
+        """The mutants with the greatest share of their hits here, from as many files as possible."""
+        shares: dict[Made, float] = {}
+        for made in (made for made in self._generated if made.name in scenario.hits):
+            if len(rivals := self._rivals(scenario, made)) <= RIVALS_MAX:
+                elsewhere = sum(rival.hits[made.name] for rival in rivals)
+                shares[made] = scenario.hits[made.name] / (scenario.hits[made.name] + elsewhere) / (1 + len(rivals))
+        seen: defaultdict[str, int] = defaultdict(int)
+        for made in sorted(shares, key=lambda made: (-shares[made], -scenario.hits[made.name])):
+            seen[made.file] += 1
+            shares[made] /= seen[made.file]
+        return sorted(shares, key=lambda made: -shares[made])[:CANDIDATES_MAX]
+
+    def _fails(self, scenario: Run, group: Group) -> Run | None:
+        if (run := self._runs.get((scenario.attempt, group))) is None:
+            changes = [change for name in group for change in self._mutants[name].change]
+            run = self._runs[scenario.attempt, group] = self._run(scenario.attempt, changes, hangs_after_s(scenario))
+            append_line(self._kept, Entry(group, run))
+        return run if run.finding else None

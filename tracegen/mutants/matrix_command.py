@@ -15,7 +15,7 @@ from tracegen.mutants import catalogue
 from tracegen.mutants.auto.attempts import run, scenario_attempts
 from tracegen.mutants.auto.command import each_of, made_in
 from tracegen.mutants.auto.trying import Trials
-from tracegen.mutants.matrix import Worth, worths
+from tracegen.mutants.matrix import Matrix, Worth
 from tracegen.progress import Progress
 
 KEPT: Final = Path("runs", "mutants", "auto")
@@ -54,12 +54,11 @@ def _fill(kept: Path, jobs: int, progress: Progress) -> list[Worth]:
     trials = Trials(generated, kept, run)
     each_of("scenarios with the honest server", trials.measure, attempts, jobs, progress)
     honest = [trials.honest[attempt] for attempt in attempts]
-    written = {name: catalogue.find(name) for name in catalogue.seen_by("trace", "history", "run")}
-    matrix: list[Worth] = []
-    for worth in worths(honest, written, generated, run, jobs, kept / "matrix.ndjson"):
-        matrix.append(worth)
-        progress.notify(f"{len(matrix)} of {len(attempts)} scenarios with mutants")
-    return matrix
+    written = {name: catalogue.find(name) for name in catalogue.names()}
+    matrix = Matrix(honest, written, generated, run, kept / "matrix.ndjson")
+    each_of("scenarios with their own mutants", matrix.nominate, matrix.scenarios, jobs, progress)
+    each_of("scenarios with those of dearer ones", matrix.contest, matrix.scenarios, jobs, progress)
+    return [matrix.worth(scenario) for scenario in matrix.scenarios]
 
 
 def _print(matrix: Sequence[Worth]) -> None:
@@ -69,7 +68,8 @@ def _print(matrix: Sequence[Worth]) -> None:
     table.add_column("seconds", justify="right")
     table.add_column("catches, and nothing cheaper does")
     for worth in matrix:
-        table.add_row(worth.scenario, f"{worth.cpu_s:.1f}", ", ".join(worth.catches) or "-")
+        otherwise = f"- (the honest server fails it: {worth.accusation})" if worth.accusation else "-"
+        table.add_row(worth.scenario, f"{worth.cpu_s:.1f}", ", ".join(worth.catches) or otherwise)
     console.print(table)
     useful = sum(bool(worth.catches) for worth in matrix)
     console.print(f"{useful} of {len(matrix)} scenarios catch a mutant of their own")

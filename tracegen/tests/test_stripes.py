@@ -1,4 +1,4 @@
-"""O2: erasure coding under faults. The honest server passes, each of its mutants is caught, and TLC agrees."""
+"""O2: erasure coding under faults. The honest server passes, and TLC refuses its mutants (see `test_shown_by.py`)."""
 
 from pathlib import Path
 from typing import Final
@@ -10,38 +10,12 @@ from tracegen import scenario as scenarios
 from tracegen.mutants import catalogue
 from tracegen.swarm.trial import try_seed
 
-SHOWN_BY: Final = {
-    "accepted-unseen": "collected-early",
-    "acknowledged-at-k": "two-down",
-    "bad-sector-counts": "bad-disks",
-    "collected-on-one-denial": "collected-early",
-    "conversion-drops-versions": "converted",
-    "conversion-keeps-copies": "converted",
-    "conversion-overwrites": "converted",
-    "counts-shards-not-nodes": "on-few-nodes",
-    "denied-while-pinned": "collected-early",
-    "forgotten-without-a-rule": "converted-back",
-    "found-and-still-marked": "collected-early",
-    "head-before-shards": "two-down",
-    "homes-ignore-racks": "rack-lost",
-    "homes-on-one-node": "two-down",
-    "never-collected": "converted-back",
-    "older-versions-collected": "converted",
-    "parities-not-repaired": "local-repair",
-    "range-from-the-first-shard": "two-down",
-    "removed-with-its-shards": "moved",
-    "retired-before-copied": "moved",
-    "retired-unverified": "moved",
-    "rot-unchecked": "bad-disks",
-    "survives-some-loss": "local-on-few-nodes",
-    "uploads-collected": "of-uploads",
-}
 SCENARIOS: Final = [name for name in scenarios.names() if name.startswith("stripes-")]
 SEEDS: Final = range(1, 9)
 
 
 def test_every_mutant_of_stripes_has_its_scenario() -> None:
-    assert [f"stripe-{name}" for name in SHOWN_BY] == [name for name in catalogue.names() if name.startswith("stripe-")]
+    assert {catalogue.find(name).shown_by for name in catalogue.names() if name.startswith("stripe-")} <= set(SCENARIOS)
 
 
 @pytest.mark.deep
@@ -49,14 +23,6 @@ def test_every_mutant_of_stripes_has_its_scenario() -> None:
 def test_the_honest_server_passes(name: str, tmp_path: Path) -> None:
     outcome = try_seed(1, (), tmp_path, scenario=scenarios.find(name))
     assert (outcome.found, outcome.is_adequate) == ((), True)
-
-
-@pytest.mark.simulations
-@pytest.mark.parametrize("mutant", SHOWN_BY)
-def test_a_mutant_is_caught(mutant: str, tmp_path: Path) -> None:
-    scenario = scenarios.find(f"stripes-{SHOWN_BY[mutant]}")
-    outcomes = (try_seed(seed, (f"stripe-{mutant}",), tmp_path, scenario=scenario) for seed in SEEDS)
-    assert any(outcome.found and outcome.operations and not outcome.is_crash for outcome in outcomes)
 
 
 @pytest.mark.deep
@@ -69,7 +35,7 @@ def test_a_mutant_is_caught(mutant: str, tmp_path: Path) -> None:
     ],
 )
 def test_tlc_names_the_guard_that_a_mutant_breaks(mutant: str, guard: str, tmp_path: Path) -> None:
-    scenario = scenarios.find(f"stripes-{SHOWN_BY[mutant]}")
+    scenario = scenarios.find(catalogue.find(f"stripe-{mutant}").shown_by)
     outcomes = (try_seed(seed, (f"stripe-{mutant}",), tmp_path, scenario=scenario) for seed in SEEDS)
     verdict = verify(Path(next(outcome.kept for outcome in outcomes if "trace" in outcome.by)), Options())
     assert verdict.status == "refused"

@@ -51,8 +51,8 @@ class Argued(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     within: str = ""
 
 
-class _Entry(msgspec.Struct, frozen=True):
-    """A run of the server with these mutants. Only a run with a single mutant is kept if it has a finding."""
+class Entry(msgspec.Struct, frozen=True):
+    """A run of the server with these mutants."""
 
     mutants: Group
     run: Run
@@ -83,7 +83,7 @@ class Trials:
         self._probed: list[Change] = []
         self.honest = {each.attempt: each for each in read_lines(self._honest_file, Run)}
         self._runs: defaultdict[str, dict[Attempt, Run]] = defaultdict(dict)
-        for entry in read_lines(self._file, _Entry):
+        for entry in read_lines(self._file, Entry):
             self._note(entry)
 
     def measure(self, attempt: Attempt) -> None:
@@ -144,11 +144,11 @@ class Trials:
     def _fails(self, attempt: Attempt, group: Group) -> Run | None:
         run = self._run(attempt, [self._made[name].change for name in group], hangs_after_s(self.honest[attempt]))
         if not run.finding or len(group) == 1:
-            self._note(_Entry(group, run))
-            append_line(self._file, _Entry(group, run))
+            self._note(Entry(group, run))
+            append_line(self._file, Entry(group, run))
         return run if run.finding else None
 
-    def _note(self, entry: _Entry) -> None:
+    def _note(self, entry: Entry) -> None:
         for name in entry.mutants:
             self._runs[name][entry.run.attempt] = entry.run
 
