@@ -14,7 +14,7 @@ exception in `_left_out`. Other paths may be: that depends on what was found whe
 
 from bisect import bisect_left, bisect_right, insort
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence, Set
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cache, reduce
 from operator import xor
 from pathlib import Path
@@ -61,39 +61,49 @@ class _Line(msgspec.Struct, gc=False):
     items: tuple[tuple[str, int, str | None, bool, tuple[int, ...]], ...] = ()
 
 
+class _Row(NamedTuple):
+    """What a replica has accepted for a path: an object, or a delete marker. `digest` is its part of an answer's."""
+
+    path: str
+    stamp: Stamp
+    digest: int
+    is_marker: bool
+
+
 class _Merged(NamedTuple):
-    """An answer that became part of a page, and the paths of objects that it had, with their hashes."""
+    """An answer that became part of a page, and the paths of objects that it had, with their stamps."""
 
     node: str
     answer: _Line
-    objects: Mapping[str, int]
+    objects: Mapping[str, Stamp]
 
 
 class _Disk:
-    """What a replica has accepted on one disk, without tombstones: for each path a hash, and is it a delete marker?"""
+    """What a replica has accepted on one disk, without tombstones."""
 
     def __init__(self, hash_name: HashName) -> None:
         self._hash_name = hash_name
         self._paths: list[str] = []
-        self._hashes: dict[str, tuple[int, bool]] = {}
+        self._rows: dict[str, _Row] = {}
 
     def accept(self, path: str, stamp: Stamp | None, *, is_marker: bool) -> None:
         """Record what was accepted last; None if it is nothing, or a tombstone."""
         if stamp is None:
-            if self._hashes.pop(path, None) is not None:
+            if self._rows.pop(path, None) is not None:
                 del self._paths[bisect_left(self._paths, path)]
             return
-        if path not in self._hashes:
+        if path not in self._rows:
             insort(self._paths, path)
-        self._hashes[path] = HASHES[self._hash_name](f"{stamp[0]} {stamp[1]} {path}".encode()), is_marker
+        digest = HASHES[self._hash_name](f"{stamp[0]} {stamp[1]} {path}".encode())
+        self._rows[path] = _Row(path, stamp, digest, is_marker)
 
     def lose(self, slots: tuple[int, ...] | None, total_slots: int) -> None:
         for path in list(self._paths):
             if slots is None or slot_of(path, total_slots, self._hash_name) in slots:
                 self.accept(path, None, is_marker=False)
 
-    def shown(self, scan: _Line) -> Iterator[tuple[str, int, bool]]:
-        """The paths that the answer must have, with their hashes, and whether each is a delete marker."""
+    def shown(self, scan: _Line) -> Iterator[_Row]:
+        """The rows that the answer must have."""
         first = bisect_left(self._paths, scan.prefix)
         if scan.after is not None:
             first = max(first, bisect_right(self._paths, scan.after))
@@ -101,9 +111,8 @@ class _Disk:
         for path in self._paths[first:end]:
             if not path.startswith(scan.prefix):
                 return
-            digest, is_marker = self._hashes[path]
-            if scan.with_markers or not is_marker:
-                yield path, digest, is_marker
+            if scan.with_markers or not self._rows[path].is_marker:
+                yield self._rows[path]
 
 
 @cache
@@ -121,7 +130,7 @@ def check(run: Path, scans: Scans, page: str | None = None, internal: str | None
     decode = _decoder(scans.stamp)
     pages: list[tuple[str, _Line]] = []
     merged: dict[str, _Merged] = {}
-    deleted: set[str] = set()
+    deleted: defaultdict[str, list[Stamp]] = defaultdict(list)
     files: defaultdict[str, list[tuple[int, Path]]] = defaultdict(list)
     for file in run.glob("traces/*.ndjson"):
         node, _, incarnation = file.stem.rpartition(".")
@@ -133,11 +142,13 @@ def check(run: Path, scans: Scans, page: str | None = None, internal: str | None
             text = file.read_bytes()
             lines = [_read(file, text, start, line, decode) for start, line in lines_of(text, names)]
             back = [(line.disk, line.commit) for line in lines if line.event == scans.back]
-            deleted.update(line.path for line in lines if line.deleted)
+            for line in lines:
+                if line.deleted and (stamp := line.accepted or line.stamp):
+                    deleted[line.path].append(stamp)
             pages += [(node, line) for line in lines if line.event == page]
             for answer, found in _in_order(lines, disks, scans):
-                shown = {path: digest for path, digest, _ in found}
-                objects = {path: digest for path, digest, is_marker in found if not is_marker}
+                shown = {row.path: row.digest for row in found}
+                objects = {row.path: row.stamp for row in found if not row.is_marker}
                 merged[f"{file.stem}.{answer.seq}"] = _Merged(node, answer, objects)
                 as_of = dict(answer.as_of)
                 is_early = any(as_of.get(disk, commit) < commit for disk, commit in back)
@@ -154,11 +165,12 @@ def check(run: Path, scans: Scans, page: str | None = None, internal: str | None
 
 
 def _left_out(
-    page: _Line, answers: Sequence[_Merged], internal: str | None, node: str, deleted: Set[str]
+    page: _Line, answers: Sequence[_Merged], internal: str | None, node: str, deleted: Mapping[str, Sequence[Stamp]]
 ) -> str | None:
     """The first path that is missing on a node's page, though all answers that cover it have it alike.
 
-    Without its own answer, the node may have to ask for the heads again, and find one of the paths `deleted` by then.
+    Without its own answer, the node may have to ask for the heads again, and find a later deletion by then.
+    `deleted` has the stamps of each path's deletions.
     """
     listed = {item[0] for item in page.items}
     for path in sorted({path for each in answers for path in each.objects} - listed):
@@ -166,8 +178,10 @@ def _left_out(
         if not is_on_page or (internal and path.startswith(internal)):
             continue
         covering = [each for each in answers if _covers(each.answer, path)]
-        may_be_gone = path in deleted and all(each.node != node for each in covering)
-        if len({each.objects.get(path) for each in covering}) == 1 and not may_be_gone:
+        stamps = {each.objects.get(path) for each in covering}
+        if len(stamps) != 1 or (stamp := stamps.pop()) is None:
+            continue
+        if any(each.node == node for each in covering) or all(at < stamp for at in deleted.get(path, ())):
             return path
     return None
 
@@ -186,13 +200,13 @@ def _read(file: Path, text: bytes, start: int, line: bytes, decode: Callable[[by
 
 def _in_order(
     lines: Sequence[_Line], disks: defaultdict[int, _Disk], scans: Scans
-) -> Iterator[tuple[_Line, list[tuple[str, int, bool]]]]:
+) -> Iterator[tuple[_Line, list[_Row]]]:
     """Take the disks through the steps of one incarnation; yields each answer with the paths that it must have.
 
     The line of an answer may be before those of steps that it includes, or after those of steps that it does not.
     """
     answers = [line for line in lines if line.event == scans.answer]
-    shown: list[list[tuple[str, int, bool]]] = [[] for _ in answers]
+    shown: list[list[_Row]] = [[] for _ in answers]
     moments: defaultdict[int, list[tuple[int, bool, int]]] = defaultdict(list)
     for place, line in enumerate(lines):
         if line.event == scans.lose:  # before any step in these slots

@@ -228,6 +228,9 @@ WRONG = {
     "a scan with another count": Records([], [accept(1, PATH), answer(1, [(PATH, 1)], count=2)]),
     "a scan before the node had caught up": Records([], [answer(0, []), {"event": "Back", "commit": 1}]),
     "a page without what its scans had": Records([], [*SCANNED, page(cause=["n1.1.2"])]),
+    "a page of other nodes' scans, without what was written after a deletion": Records(
+        [], [page(cause=["n2.1.4"])], {"n2": [accept(1, PATH), NEWER, accept(3, PATH), answer(3, [(PATH, 3)])]}
+    ),
     "a page without what its node's own scan had": Records([], [*SCANNED, NEWER, page(cause=["n1.1.2"])]),
     "a page without what other nodes' scans had": Records([], [page(cause=["n2.1.2"])], {"n2": SCANNED}),
     "a page of too few nodes": Records(
