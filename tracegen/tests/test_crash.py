@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import ExitStack, suppress
 
 import pytest
 from hypothesis import given
@@ -11,7 +12,7 @@ from typer.testing import CliRunner
 from impl.storage.engines import ENGINES
 from tracegen.backend.sim.crash.recorder import ROOT, Create, Mark, Operation, Rename, Sync, Write
 from tracegen.backend.sim.crash.rot import run as rot
-from tracegen.backend.sim.crash.run import LOG_TIER, Outcome, try_seed
+from tracegen.backend.sim.crash.run import LOG_TIER, Outcome, recorded_disk, try_seed
 from tracegen.backend.sim.crash.states import crashes
 from tracegen.backend.sim.logs import quiet_logs
 from tracegen.cli import app
@@ -125,3 +126,17 @@ def test_a_storage_that_syncs_or_mends_wrongly_is_found_out(mutant: str) -> None
 def test_an_unknown_mutant_is_refused_with_those_that_there_are() -> None:
     result = CliRunner().invoke(app, ["crash", "--mutant", "no-such"])
     assert result.exit_code == 2 and "rename-before-fsync" in result.output
+
+
+@pytest.mark.deep
+def test_a_file_that_stays_open_does_not_cost_the_recording() -> None:
+    async def record() -> list[Operation]:
+        with suppress(OSError), ExitStack() as open_files:  # closing fails once the disk is gone
+            async with recorded_disk() as (disk, operations):
+                open_files.enter_context((disk / "f").open("wb"))
+        return operations
+
+    try:
+        assert Create(FILE, ROOT, "f") in asyncio.run(record())
+    except HarnessError as error:
+        pytest.skip(str(error))

@@ -38,13 +38,14 @@ def main() -> None:
     """Serve until the input ends."""
     directory, mountpoint, file = map(Path, sys.argv[1:])
     recorder = Recorder(directory)
-    threading.Thread(target=_unmount_at_end, args=(mountpoint,), daemon=True).start()
+    threading.Thread(target=_finish, args=(recorder, file, mountpoint), daemon=True).start()
     serve(Recording(recorder), mountpoint)
-    file.write_bytes(msgspec.msgpack.encode(recorder.operations))
 
 
-def _unmount_at_end(mountpoint: Path) -> None:
+def _finish(recorder: Recorder, file: Path, mountpoint: Path) -> None:
+    """Save first: as long as anything holds the mount, `serve` does not return, and this process may be killed."""
     sys.stdin.read()
+    file.write_bytes(msgspec.msgpack.encode(recorder.operations))
     unmount(mountpoint)
 
 

@@ -99,7 +99,7 @@ def _try_there(seed: int, is_migration: bool, mutant: str | None, is_first_enoug
 
 async def _try_store(tested: Outcome, is_first_enough: bool) -> None:
     """Run the workload of a store, on a new disk or one in an old format, and try its crashes."""
-    async with _recording() as (mountpoint, operations):
+    async with recorded_disk() as (mountpoint, operations):
         witness = Witness(mountpoint)
         if tested.is_migration:
             make_old(mountpoint / NODE, witness)
@@ -114,7 +114,7 @@ async def _try_store(tested: Outcome, is_first_enough: bool) -> None:
 
 
 async def _try_log_tier(tested: Outcome, subject: Subject, is_first_enough: bool) -> None:
-    async with _recording() as (mountpoint, operations):
+    async with recorded_disk() as (mountpoint, operations):
         expected, wrong = log_files.work(subject, mountpoint, tested.seed)
     tested.faults += [Fault("the end", "everything", text) for text in wrong]
 
@@ -126,7 +126,7 @@ async def _try_log_tier(tested: Outcome, subject: Subject, is_first_enough: bool
 
 
 @asynccontextmanager
-async def _recording() -> AsyncIterator[tuple[Path, list[Operation]]]:
+async def recorded_disk() -> AsyncIterator[tuple[Path, list[Operation]]]:
     """The mount point of a new disk, and a list that has the disk's operations once the context is left."""
     operations: list[Operation] = []
     with tempfile.TemporaryDirectory(prefix="amberio-crash-") as name:
