@@ -1,13 +1,12 @@
 """Access keys of a running node: they are replaced and revoked without a restart, and accounts keep their buckets."""
 
 import http.client
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 import pytest
 
 from integration.closed_nodes import ClosedNodes, token
-from integration.cluster import running
+from integration.cluster import running, wait_until
 
 WAIT_S = 20.0
 KEYS = {"AKIAALICE": "alice", "AKIABOB": "bob", "AKIAROOT": "root"}
@@ -27,13 +26,6 @@ class Client:
         return response.status
 
 
-def until(holds: Callable[[], bool]) -> None:
-    end_s = time.monotonic() + WAIT_S
-    while not holds():
-        assert time.monotonic() < end_s
-        time.sleep(0.05)
-
-
 @pytest.fixture
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClosedNodes]:
     with running(ClosedNodes(tmp_path_factory.mktemp("keys"), 1)) as started:
@@ -47,22 +39,22 @@ def test_a_key_is_replaced_without_a_restart_and_its_account_keeps_its_buckets(n
     old, new, root = (Client(nodes, key) for key in ("AKIAALICE", "AKIASECOND", "AKIAROOT"))
     assert (old.status(), new.status()) == (200, 403)
     nodes.write_keys(KEYS | {"AKIASECOND": "alice"})
-    until(lambda: new.status() == 200)
+    wait_until(lambda: new.status() == 200)
     assert old.status() == 200 and new.status("PUT", body=b"purr") == 200
     nodes.write_keys({"AKIASECOND": "alice", "AKIABOB": "bob", "AKIAROOT": "root"})
-    until(lambda: old.status() == 403)
+    wait_until(lambda: old.status() == 403)
     assert new.status() == 200
 
     nodes.keys.write_text("keys: [{access_key_id: AKIASECOND")
-    until(lambda: "reload refused" in nodes.log("n1"))
+    wait_until(lambda: "reload refused" in nodes.log("n1"))
     assert (old.status(), new.status()) == (403, 200), "a file with a fault leaves all as it was"
 
     nodes.keys.chmod(0o644)
     nodes.write_keys(KEYS)
-    until(lambda: "others can read this file of secrets" in nodes.log("n1"))
+    wait_until(lambda: "others can read this file of secrets" in nodes.log("n1"))
     assert new.status() == 200
     nodes.keys.chmod(0o600)
-    until(lambda: new.status() == 403)
+    wait_until(lambda: new.status() == 403)
     owner = "/_/api/v1/buckets/photos/owner"
     assert old.status("PUT", owner, b'{"owner": "bob"}') == 403, "no account gives buckets away, not even its own"
     assert root.status("PUT", owner, b'{"owner": "nobody"}') == 400

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from integration.cluster import Nodes, running
+from integration.cluster import Nodes, running, wait_until
 
 pytestmark = pytest.mark.deep
 
@@ -64,10 +64,10 @@ def test_a_node_with_another_secret_is_not_healthy_and_says_why(nodes: Misfits) 
 
 
 def test_both_ends_log_each_refusal_and_not_every_attempt(nodes: Misfits) -> None:
+    wait_until(lambda: all(refusals(nodes, node) for node in nodes.names))
     for node in nodes.names:
-        nodes.ask(node, "GET", HEALTH)
         logged = refusals(nodes, node)
-        assert logged and all(line["reason"] == "secret" and "give both the same" in line["text"] for line in logged)
+        assert all(line["reason"] == "secret" and "give both the same" in line["text"] for line in logged)
         peers = [(line["event"], line["peer"]) for line in logged]
         # once while it asks about its disk and once while it serves, though nodes dial about once a second
         assert len(peers) <= 2 * len(set(peers)), logged
