@@ -51,8 +51,8 @@ class Matrix:
         self._run, self._kept = run, kept
         self._runs = {(entry.run.attempt, entry.mutants): entry.run for entry in read_lines(kept, Entry)}
         self._witnesses: dict[str, Made] = {}
-        self._nominees: dict[str, Run] = {}
-        """The written mutants that their scenario catches, until a cheaper one does."""
+        self._catchers: dict[str, list[Run]] = {}
+        """The written mutants that were nominated, and the scenarios that are known to catch each."""
 
     def nominate(self, scenario: Run) -> None:
         """Look for a generated mutant of its own; failing that, note the written ones that it catches."""
@@ -65,27 +65,30 @@ class Matrix:
                 return
         for name, mutant in self._written.items():
             if mutant.shown_by == scenario.attempt.scenario and self._fails(scenario, (name,)):
-                self._nominees[name] = scenario
+                self._catchers[name] = [scenario]
 
     def contest(self, scenario: Run) -> None:
-        """Strike off the nominees of dearer scenarios that this one catches, too."""
+        """Take over the written mutants of dearer scenarios that this one catches, too."""
         if scenario.finding:
             return
-        dearer = {name for name, owner in self._nominees.copy().items() if owner.cpu_s > scenario.cpu_s}
+        dearer = {name for name in self._catchers if self._owner(name).cpu_s > scenario.cpu_s}
         known = {names: run.finding for (at, names), run in self._runs.copy().items() if at == scenario.attempt}
         dearer.difference_update(*(names for names, finding in known.items() if not finding))
         caught = {name for name in dearer if (name,) in known}
         for group in grouped({name: self._written[name].places() for name in sorted(dearer - caught)}, GROUP_MAX):
             caught.update(name for name, _ in culprits(group, partial(self._fails, scenario)))
         for name in caught:
-            self._nominees.pop(name, None)
+            self._catchers[name].append(scenario)
 
     def worth(self, scenario: Run) -> Worth:
         name = scenario.attempt.scenario
-        catches = sorted(mutant for mutant, owner in self._nominees.items() if owner is scenario)
+        catches = sorted(mutant for mutant in self._catchers if self._owner(mutant) is scenario)
         if made := self._witnesses.get(name):
             catches.append(f"{made.file}:{made.line} ({made.what})")
         return Worth(name, scenario.cpu_s, tuple(catches), scenario.finding)
+
+    def _owner(self, mutant: str) -> Run:
+        return min(self._catchers[mutant], key=lambda each: each.cpu_s)
 
     def _rivals(self, scenario: Run, made: Made) -> list[Run]:
         """The cheaper scenarios in which the mutant makes a difference, those first where it does so most often."""

@@ -50,16 +50,16 @@ def worths(reached: Cells, run: Runner, kept: Path, accusing: str = "") -> list[
 
 
 @given(caught=cells, only_reached=cells)
-def test_a_scenario_has_a_mutant_exactly_if_it_is_the_cheapest_to_catch_one(caught: Cells, only_reached: Cells) -> None:
+def test_a_mutant_belongs_to_the_cheapest_scenario_that_catches_it(caught: Cells, only_reached: Cells) -> None:
     with TemporaryDirectory() as kept:
         found = worths(caught | only_reached, catching(caught), Path(kept))
     assert tuple(worth.scenario for worth in found) == CHEAPEST_FIRST
     first = {name: next(each for each in CHEAPEST_FIRST if (each, name) in caught) for _, name in caught}
     for worth in found:
         candidates = [*GENERATED, *(name for name in WRITTEN if WRITTEN[name].shown_by == worth.scenario)]
-        own = {name for name in candidates if first.get(name) == worth.scenario}
+        own = {name for name in first if first[name] == worth.scenario}
         assert set(worth.catches) <= own
-        assert bool(worth.catches) == bool(own)
+        assert worth.catches or own.isdisjoint(candidates)
 
 
 @given(caught=cells)
@@ -74,6 +74,11 @@ def test_a_scenario_that_the_honest_server_fails_catches_nothing(mutant: str, tm
     caught = {("quiet", mutant), ("pause-one", mutant)}
     found = worths(caught, catching(caught), tmp_path, accusing="quiet")
     assert found[:2] == [Worth("quiet", 0, (), "wrong"), Worth("pause-one", 1, (mutant,))]
+
+
+def test_a_cheaper_scenario_takes_over_a_mutant_that_was_written_for_another(tmp_path: Path) -> None:
+    found = worths(set(), catching({("pause-one", "recover-once"), ("demo", "recover-once")}), tmp_path)
+    assert [worth.catches for worth in found] == [(), ("recover-once",), ()]
 
 
 def test_mutants_name_only_scenarios_that_exist() -> None:
