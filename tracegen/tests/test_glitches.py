@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,7 @@ from tracegen import scenario as scenarios
 from tracegen.backend.sim.glitch import GLITCH, Glitch
 from tracegen.backend.sim.glitching import WaitPoints
 from tracegen.backend.sim.loop import SimLoop
+from tracegen.fault_spec import FaultSpec
 from tracegen.swarm.trial import try_seed
 
 
@@ -52,6 +54,13 @@ def test_late_work_is_overtaken_only_on_another_thread(loop: SimLoop, threads: i
 
     loop.run_until_complete(both())
     assert worked == order
+
+
+@pytest.mark.deep
+def test_a_node_that_learns_of_a_disk_error_after_the_repair_is_not_accused(tmp_path: Path) -> None:
+    scenario = scenarios.find("glitches-in-writes")
+    errors = FaultSpec(nemesis="disk_error", target="n1", at_s=1.0, for_s=0.1, times=28, every_s=1.0)
+    assert try_seed(1, (), tmp_path, scenario=replace(scenario, faults=(*scenario.faults, errors))).found == ()
 
 
 @pytest.mark.simulations

@@ -42,7 +42,9 @@ class WaitPoints:
     def is_drawn(self) -> bool:
         """Is it the turn of the point at which the running task begins to wait?"""
         frames = (frame for frame, _ in walk_stack(sys._getframe()) if frame.f_globals["__name__"].startswith("impl."))
-        point = tuple((frame.f_code.co_qualname, frame.f_lineno) for frame in islice(frames, FRAMES))
+        point = tuple(
+            (frame.f_globals["__name__"], frame.f_code.co_qualname, frame.f_lasti) for frame in islice(frames, FRAMES)
+        )
         before_s = self._reached_s.get(point, self._began_s)
         self._reached_s[point] = now_s = self._loop.time()
         return self._draw.random() < min(CHANCE_MAX, (now_s - before_s) / self._period_s)
@@ -89,13 +91,16 @@ class Glitching:
 
 @contextmanager
 def _full(node: SimNode) -> Iterator[None]:
-    """Not while it starts: it may refuse to on a full disk, and nobody would start it again."""
-    disks = [node.disk.at(each.path) for each in node.settings.node(node.name).disks if node.is_serving]
-    rooms = {disk: disk.room_bytes for disk in disks}
+    """Not while it starts: it may refuse to on a full disk, and nobody would start it again.
+
+    Nor a disk that another fault is filling, whose probe would count these refusals as its own effect.
+    """
+    own = (node.disk.at(each.path) for each in node.settings.node(node.name).disks)
+    disks = [disk for disk in own if node.is_serving and disk.room_bytes is None]
     for disk in disks:
         disk.leave_room(0)
     try:
         yield
     finally:
-        for disk, room_bytes in rooms.items():
-            disk.leave_room(room_bytes)
+        for disk in disks:
+            disk.leave_room(None)

@@ -40,6 +40,8 @@ class Owner:
         self.held: list[SimHandle] = []
         self.tasks: list[asyncio.Task[Any]] = []
         self.working: list[Callable[[], Any]] = []
+        self.last_result_s = 0.0
+        """By then, the results of all work that its threads have done so far will have arrived."""
         self._look_again_at = TASKS_KEPT
         self._tasks_made = 0
 
@@ -160,7 +162,7 @@ class SimLoop(asyncio.BaseEventLoop):
         self.lateness: Latency = lambda _: 0.0
         """How long after the work its result arrives. Meanwhile the thread may begin the next work."""
         self.on_wait: list[Callable[[str], None]] = []
-        """Called with a node's name whenever a task of it begins to wait for something other than time."""
+        """Called with a node's name whenever a task of it creates a future: it is about to wait for a call."""
         self._now_s = 0.0
         self._ready: deque[SimHandle] = deque()
         # the number comes before the handle, so that callbacks due at the same time run in the order of their
@@ -291,6 +293,8 @@ class SimLoop(asyncio.BaseEventLoop):
             if at_s <= before_s:  # two at the same time could change places
                 at_s = nextafter(before_s, inf)
             self._delivered_at_s[executor] = at_s
+        if owner is not None:
+            owner.last_result_s = max(owner.last_result_s, at_s)
         if at_s > self._now_s:
             self.call_at(at_s, _settle, future, result, error)
         else:

@@ -286,7 +286,7 @@ class SimNetwork:
             raise ConnectionRefusedError(f"{target} does not listen")
         accept, context = listening
         near = Stream(self, way, contextvars.copy_context())
-        far = Stream(self, back, context)
+        far = Stream(self, back, context.copy())
         near.other, far.other = far, near
         protocol = factory()
         near.join(protocol, None)

@@ -55,6 +55,7 @@ from tracegen.backend.sim.transfer import AT_ONCE, Transfer
 from tracegen.backend.sim.vfs import SimDisk
 from tracegen.errors import HarnessError, StruckAgain
 
+MOMENT_S: Final = 1e-6
 DRAIN_S: Final = 4.0
 """How long a node may take to finish its requests when asked to stop, as with the process backend."""
 HALF_DONE_WRITES_MAX: Final = 8
@@ -90,6 +91,7 @@ class _Incarnation:
         self.routes: Callable[[Request], Operation | None]
         self.all_routes: tuple[Route, ...] = ()
         self.is_draining = False
+        self.errors_until_s = 0.0
         self.marks: Mapping[str, int] = {}
         self.serving: dict[int, asyncio.Task[None]] = {}
         self.asked: dict[int, asyncio.Future[Answered]] = {}
@@ -184,7 +186,7 @@ class SimNode:
             running = await self._unless_ended(now, self._start(is_new))
         except AmberioError as error:
             self._end(now)
-            kind = StruckAgain if self.disk.is_failing else HarnessError  # that fault starts it when it ends
+            kind = StruckAgain if self._is_struck(now) else HarnessError  # that fault starts it when it ends
             raise kind(f"{self.name} does not start: {error}") from error
         if running is None:
             raise StruckAgain(f"{self.name} was killed while it started")
@@ -217,7 +219,7 @@ class SimNode:
         now.context.run(running.serve_buckets, s3.adopt_bucket, s3.end_uploads)
         if self.courier is not None:
             now.context.run(running.run, s3.jobs(self.courier))
-        self._loop.create_task(self._watch(now, running), context=now.context)
+        self._loop.create_task(self._watch(now, running), context=now.context.copy())
 
     def kill(self, *, power_cut: bool) -> int:
         """Kill the incarnation at this instant. With `power_cut`, unsynced writes are lost too.
@@ -253,8 +255,10 @@ class SimNode:
 
     async def settle(self) -> None:
         """If a disk has failed, wait until the node has stopped, or stop it if it goes on with its other disks."""
-        now = self._now
-        if now is None or now.running is None:
+        if (now := self._now) is not None and now.owner.last_result_s > self._loop.time():
+            now.errors_until_s = now.owner.last_result_s + MOMENT_S  # it may not know yet
+            await asyncio.wait((now.ended,), timeout=now.errors_until_s - self._loop.time())
+        if now is None or now is not self._now or now.running is None:
             return
         if now.running.failed.is_set():
             await now.ended
@@ -331,7 +335,7 @@ class SimNode:
     async def _watch(self, now: _Incarnation, running: Running) -> None:
         """Stop the node once its disk has failed, as the server does."""
         await running.failed.wait()
-        is_meant = self.disk.is_failing
+        is_meant = self._is_struck(now)
         try:
             await self._stop(now, running)
         except Exception as error:
@@ -342,6 +346,10 @@ class SimNode:
         if not is_meant:
             self.failed.append(f"{self.name} stopped itself as its disk failed ({log})")
         self._loop.call_soon(self._after_failure, now, context=contextvars.Context())
+
+    def _is_struck(self, now: _Incarnation) -> bool:
+        """Does a fault explain an error of its disk? One may arrive after the disk was repaired."""
+        return self.disk.is_failing or self._loop.time() < now.errors_until_s
 
     def _after_failure(self, now: _Incarnation) -> None:
         if self._now is now:
@@ -362,7 +370,7 @@ class SimNode:
 
     async def _unless_ended(self, now: _Incarnation, work: Coroutine[Any, Any, Result]) -> Result | None:
         """Run a coroutine in an incarnation's context, and wait for its result; None if the incarnation ends first."""
-        task = self._loop.create_task(work, context=now.context)
+        task = self._loop.create_task(work, context=now.context.copy())
         await asyncio.wait((task, now.ended), return_when=asyncio.FIRST_COMPLETED)
         return task.result() if task.done() else None
 

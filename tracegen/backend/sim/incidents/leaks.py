@@ -22,7 +22,7 @@ UNUSED: Final = "Uses._unused_since_s"
 
 
 async def nothing_leaks(site: Site) -> None:
-    """Once objects are deleted and forgotten, no node remembers them outside its caches, whatever went wrong."""
+    """Once objects are deleted and forgotten, nodes do not remember most of them, outside their caches."""
     await site.must(200, "PUT", "/bucket")
     before, after = [await _sizes_after(site, f"bucket/{name}") for name in ("first", "second")]
     grown = {name: more for name, more in (after - before).items() if more > GROWTH_MAX and name not in CACHES}
@@ -43,7 +43,8 @@ async def garbage_vanishes(site: Site) -> None:
 async def _sizes_after(site: Site, prefix: str) -> Counter[str]:
     cluster, paths = site.cluster, [f"{prefix}/{number}" for number in range(OBJECTS)]
     glitches = cluster.glitching.run(cluster.nodes, 2.0, 0.5, cluster.loop.time() + A_WHILE_S, prefix)
-    await asyncio.gather(glitches, *(_use(site, path) for path in paths))
+    hits, *_ = await asyncio.gather(glitches, *(_use(site, path) for path in paths))
+    expect("whether glitches have hit any calls", bool(hits), True)
     for path in paths:
         await site.delete(path)
     await asyncio.sleep(3 * A_WHILE_S)

@@ -134,6 +134,7 @@ async def body_is_altered_on_its_way(site: Site) -> None:
     ways = site.cluster.network.ways
     ways["n1", "n2"].bodies_to_alter = ways["n1", "n3"].bodies_to_alter = 1
     await site.put("a", at="n1")
+    expect("the bodies left to alter", min(ways["n1", node].bodies_to_alter for node in ("n2", "n3")), 0)
     files = (file for node in site.cluster.nodes for file in site.cluster.disk(node).files(site.digest("a")))
     expect(
         "the files with other bytes", [name for name, content in files if not is_intact(Path(name).name, content)], []
@@ -142,6 +143,7 @@ async def body_is_altered_on_its_way(site: Site) -> None:
     site.lose_body("a", "n1")
     ways["n2", "n1"].bodies_to_alter = ways["n3", "n1"].bodies_to_alter = 1
     answer = await site.ask("GET", "a", at="n1")
+    expect("the answers left to alter", min(ways[node, "n1"].bodies_to_alter for node in ("n2", "n3")), 0)
     expect("whether other bytes are served", answer.status == 200 and answer.body != site.bodies["a"], False)
     ways["n2", "n1"].bodies_to_alter = ways["n3", "n1"].bodies_to_alter = 0
     await site.put("a")
