@@ -2,6 +2,7 @@
 
 Trying every mutant in every scenario would take weeks, and one witness is enough. Generated mutants come first, as
 their probes rule out most cheaper scenarios without a run. Scenarios that are left get the mutants written for them.
+Those share their runs in the cheaper scenarios, where one may hide another, and so be credited to a dearer one.
 """
 
 from collections import defaultdict
@@ -12,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from tracegen.mutants.auto.attempts import Run
+from tracegen.mutants.auto.attempts import HUNG, Run
 from tracegen.mutants.auto.operators import Made
 from tracegen.mutants.auto.trying import Entry, Runner, append_line, argued, hangs_after_s, read_lines
 from tracegen.mutants.catalogue import Mutant
@@ -60,11 +61,11 @@ class Matrix:
             return
         for made in self._candidates(scenario):
             alone, rivals = (made.name,), self._rivals(scenario, made)
-            if self._fails(scenario, alone) and not any(self._fails(rival, alone) for rival in rivals):
+            if self._shows(scenario, made.name) and not any(self._fails(rival, alone) for rival in rivals):
                 self._witnesses[scenario.attempt.scenario] = made
                 return
         for name, mutant in self._written.items():
-            if mutant.shown_by == scenario.attempt.scenario and self._fails(scenario, (name,)):
+            if mutant.shown_by == scenario.attempt.scenario and self._shows(scenario, name):
                 self._catchers[name] = [scenario]
 
     def contest(self, scenario: Run) -> None:
@@ -82,7 +83,8 @@ class Matrix:
 
     def worth(self, scenario: Run) -> Worth:
         name = scenario.attempt.scenario
-        catches = sorted(mutant for mutant in self._catchers if self._owner(mutant) is scenario)
+        owned = (mutant for mutant in self._catchers if self._owner(mutant) is scenario)
+        catches = sorted(mutant for mutant in owned if self._shows(scenario, mutant))
         if made := self._witnesses.get(name):
             catches.append(f"{made.file}:{made.line} ({made.what})")
         return Worth(name, scenario.cpu_s, tuple(catches), scenario.finding)
@@ -107,6 +109,11 @@ class Matrix:
             seen[made.file] += 1
             shares[made] /= seen[made.file]
         return sorted(shares, key=lambda made: -shares[made])[:CANDIDATES_MAX]
+
+    def _shows(self, scenario: Run, mutant: str) -> bool:
+        """A run that was stopped is no witness: the machine may have been busy."""
+        failed = self._fails(scenario, (mutant,))
+        return failed is not None and failed.finding != HUNG
 
     def _fails(self, scenario: Run, group: Group) -> Run | None:
         if (run := self._runs.get((scenario.attempt, group))) is None:

@@ -13,7 +13,7 @@ from typer.testing import CliRunner
 from tracegen import scenario as scenarios
 from tracegen.cli import app
 from tracegen.mutants import catalogue, matrix_command
-from tracegen.mutants.auto.attempts import Attempt, Run
+from tracegen.mutants.auto.attempts import HUNG, Attempt, Run
 from tracegen.mutants.auto.operators import mutants_of
 from tracegen.mutants.auto.trying import Runner
 from tracegen.mutants.catalogue import Change
@@ -79,6 +79,11 @@ def test_a_scenario_that_the_honest_server_fails_catches_nothing(mutant: str, tm
 def test_a_cheaper_scenario_takes_over_a_mutant_that_was_written_for_another(tmp_path: Path) -> None:
     found = worths(set(), catching({("pause-one", "recover-once"), ("demo", "recover-once")}), tmp_path)
     assert [worth.catches for worth in found] == [(), ("recover-once",), ()]
+
+
+def test_a_run_that_was_stopped_is_no_witness(tmp_path: Path) -> None:
+    found = worths({("quiet", name) for name in GENERATED}, lambda attempt, *_: Run(attempt, HUNG, 1.0), tmp_path)
+    assert not any(worth.catches for worth in found)
 
 
 def test_mutants_name_only_scenarios_that_exist() -> None:
