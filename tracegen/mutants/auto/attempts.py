@@ -7,6 +7,7 @@ not the server, and forks it for every run.
 import asyncio
 import gc
 import os
+import resource
 import signal
 import sys
 import tempfile
@@ -55,6 +56,8 @@ ON_REAL_NODES: Final = (
 HUNG: Final = "the run does not end"
 WALL_S_MAX: Final = 300
 """For a mutant that waits for ever on a real thread, and so uses no processor time."""
+MEMORY_BYTES_MAX: Final = 6 << 30
+"""For a mutant that allocates without end. It gets a MemoryError before the kernel kills it, or something else."""
 _PRELOADED: Final = (
     *("apsw", "awscrt.checksums", "boto3.session", "cryptography.hazmat.primitives.ciphers.aead"),
     *("prometheus_client", "structlog", "tornado.web", "yaml", "tracegen.run", __name__),
@@ -153,6 +156,8 @@ def _run_here(attempt: Attempt, changes: Sequence[Change], cpu_s_max: float, kee
         os.dup2(nowhere.fileno(), sys.stderr.fileno())  # the error output of a mutant is of no interest
     signal.setitimer(signal.ITIMER_PROF, cpu_s_max)
     signal.setitimer(signal.ITIMER_REAL, WALL_S_MAX)
+    if resource.getrlimit(resource.RLIMIT_DATA)[0] == resource.RLIM_INFINITY:
+        resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_BYTES_MAX, resource.RLIM_INFINITY))
     install([msgspec.to_builtins(change) for change in changes])
     try:
         findings = _on_real_nodes(attempt, changes, keep) if attempt.is_real else _findings(attempt, keep)
