@@ -27,11 +27,11 @@ def matrix_command(
     jobs: Annotated[int, typer.Option(min=1, max=256, help="Processes.")] = os.cpu_count() or 1,
     as_json: Annotated[bool, typer.Option("--json", help="Print the table as JSON and nothing else.")] = False,
 ) -> None:
-    """Show for each scenario the mutants that it catches and no cheaper scenario does.
+    """Find for each scenario a mutant that it catches and no cheaper scenario does.
 
     Each scenario is simulated with its own seed, except those made for one mutant; cheap is what takes little processor
-    time. This may take hours on two cores. Stop it at any time, and call it again to go on; delete KEPT when the
-    server or the harness has changed.
+    time. Only a few likely mutants are tried, so a scenario without one is not proved useless. This takes over an hour
+    on two cores. Stop it at any time, and call it again to go on; delete KEPT when the server or harness has changed.
 
     \b
     Example: tracegen matrix --jobs 8

@@ -12,7 +12,7 @@ import pytest
 from tracegen.errors import HarnessError
 from tracegen.mutants import catalogue
 from tracegen.mutants.auto import command, probes, trying
-from tracegen.mutants.auto.attempts import HUNG, Attempt, Run, run
+from tracegen.mutants.auto.attempts import HUNG, MEMORY_BYTES_MAX, Attempt, Run, run
 from tracegen.mutants.auto.command import made_in, sample_of
 from tracegen.mutants.auto.everywhere import Search
 from tracegen.mutants.auto.operators import mutants_of
@@ -99,6 +99,11 @@ def test_a_run_has_only_its_own_changes_and_is_ended_if_it_hangs() -> None:
     assert finding("found.generation").startswith("trace: ")
     assert finding("1 + found.generation") == ""
     assert finding("any(iter(int, 1))", cpu_s_max=0.5) == HUNG
+
+
+def test_a_mutant_cannot_take_all_memory() -> None:
+    greedy = Change(CHANGE, "import msgspec\n", f"import msgspec\nbytes({MEMORY_BYTES_MAX})\n")
+    assert run(Attempt(1, "own-disk-hangs"), [greedy], 60).finding == "MemoryError()"
 
 
 MADE = [one for one in made_in([CHANGE]) if one.probe and one.key not in argued()][::20]
