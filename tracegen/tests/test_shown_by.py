@@ -18,14 +18,17 @@ SEEDS: Final = range(1, 17)
 
 @pytest.mark.parametrize("name", sorted({*SHOWN_BY.values(), "members-at-random", "members-dead-for-good"}))
 def test_the_honest_server_is_not_accused(name: str, tmp_path: Path) -> None:
-    assert try_seed(1, (), tmp_path, scenario=scenarios.find(name)).found == ()
+    scenario = scenarios.find(name)
+    assert try_seed(scenario.seed, (), tmp_path, scenario=scenario).found == ()
 
 
 @pytest.mark.parametrize("mutant", SHOWN_BY)
 def test_a_mutant_is_found_where_it_matters(mutant: str, tmp_path: Path) -> None:
-    for seed in SEEDS:
-        outcome = try_seed(seed, (mutant,), tmp_path, scenario=scenarios.find(SHOWN_BY[mutant]))
+    scenario = scenarios.find(SHOWN_BY[mutant])
+    for seed in dict.fromkeys((scenario.seed, *SEEDS)):
+        outcome = try_seed(seed, (mutant,), tmp_path, scenario=scenario)
         assert not outcome.is_crash, outcome.found
         if outcome.found:
+            print(f"seed {seed} of {scenario.name} shows {mutant}")
             return
     pytest.fail(f"{len(SEEDS)} seeds do not show {mutant}")
