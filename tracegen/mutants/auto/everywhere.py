@@ -24,11 +24,9 @@ USUAL_S_MAX: Final = 20.0
 class Search:
     """`caught` has the first run that failed with a mutant alone, and passes without it. Threads may share it."""
 
-    def __init__(
-        self, mutants: Mapping[str, Mutant], run: Runner, report: Callable[[str], object], honest: Sequence[Run] = ()
-    ) -> None:
+    def __init__(self, mutants: Mapping[str, Mutant], run: Runner, report: Callable[[str], object]) -> None:
         self._report = report
-        self._honest = {each.attempt: each for each in honest}
+        self._honest: dict[Attempt, Run] = {}
         self._mutants = mutants
         self._run = run
         self.caught: dict[str, Run] = {}
@@ -40,15 +38,11 @@ class Search:
 
     def make(self, attempt: Attempt) -> None:
         """Try all mutants that are not caught yet."""
-        for group in self.groups(GROUP_MAX):
-            self.try_group(attempt, group)
-
-    def groups(self, size_max: int) -> list[Group]:
-        """The mutants that are not caught yet, in groups that can share a run."""
         left = {name: mutant.places() for name, mutant in self._mutants.items() if name not in self.caught}
-        return grouped(left, size_max)
+        for group in grouped(left, GROUP_MAX):
+            self._try_group(attempt, group)
 
-    def try_group(self, attempt: Attempt, group: Group) -> None:
+    def _try_group(self, attempt: Attempt, group: Group) -> None:
         """Try these mutants together, and apart if that fails."""
         for name, failed in culprits(group, partial(self._fails, attempt)):
             if self._honest_run(attempt).finding:
