@@ -41,6 +41,20 @@ def test_a_rare_wait_point_is_drawn_as_often_as_a_common_one(loop: SimLoop) -> N
     assert drawn == pytest.approx({"rare": 100, "common": 100}, abs=25)
 
 
+def test_a_wait_point_stays_the_same_when_python_specialises_its_code(loop: SimLoop) -> None:
+    points = WaitPoints(loop, random.Random(1), period_s=1)
+    source = "def wait(): return any(points.is_drawn() for _ in 'x')"
+
+    async def drawn_again() -> bool:
+        await asyncio.sleep(1)
+        server: dict[str, Any] = {"__name__": f"impl.at_{loop.time()}", "points": points}
+        exec(source, server)
+        server["wait"]()
+        return any(server["wait"]() for _ in range(100))  # no time passes, so only a new point has a chance
+
+    assert not any(loop.run_until_complete(drawn_again()) for _ in range(20))
+
+
 @pytest.mark.parametrize(("threads", "order"), [(1, ["late", "other"]), (2, ["other", "late"])])
 def test_late_work_is_overtaken_only_on_another_thread(loop: SimLoop, threads: int, order: list[str]) -> None:
     executor, worked = ThreadPoolExecutor(threads), list[str]()

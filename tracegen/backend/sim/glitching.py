@@ -43,7 +43,7 @@ class WaitPoints:
         """Is it the turn of the point at which the running task begins to wait?"""
         frames = (frame for frame, _ in walk_stack(sys._getframe()) if frame.f_globals["__name__"].startswith("impl."))
         point = tuple(
-            (frame.f_globals["__name__"], frame.f_code.co_qualname, frame.f_lasti) for frame in islice(frames, FRAMES)
+            (frame.f_globals["__name__"], frame.f_code.co_qualname, frame.f_lineno) for frame in islice(frames, FRAMES)
         )
         before_s = self._reached_s.get(point, self._began_s)
         self._reached_s[point] = now_s = self._loop.time()
