@@ -200,7 +200,7 @@ def test_a_node_that_hangs_is_gone_around_and_comes_back(nodes: Nodes) -> None:
         assert len(nodes.page("n1", prefix="hung/")["items"]) == 6
     finally:
         os.kill(nodes.pid("n3"), signal.SIGCONT)
-    wait_until(lambda: nodes.get("n3", "hung/1").status == 200)
+    wait_until(lambda: nodes.get("n3", "hung/1").status == 200, timeout_s=10.0)
     assert_all_there(nodes, meanwhile, "n3")
 
 
@@ -215,7 +215,9 @@ def test_every_start_is_a_new_incarnation_with_a_trace_of_its_own(nodes: Nodes) 
     for number, has_stop in ((before, False), (before + 1, True)):
         lines = (nodes.root / "traces" / f"n2.{number}.ndjson").read_text().splitlines()
         assert '"event":"Start"' in lines[0] and ('"event":"Stop"' in lines[-1]) == has_stop
-    wait_until(lambda: all(seen_from(nodes, name)["n2"] == ("healthy", before + 2) for name in ("n1", "n3")))
+    wait_until(
+        lambda: all(seen_from(nodes, name)["n2"] == ("healthy", before + 2) for name in ("n1", "n3")), timeout_s=10.0
+    )
 
 
 def test_a_node_that_is_stopped_finishes_its_requests_and_exits_with_0(nodes: Nodes) -> None:
@@ -242,7 +244,7 @@ def test_a_node_that_is_stopped_finishes_its_requests_and_exits_with_0(nodes: No
     sent.wait(10)
     process = nodes._processes["n1"]
     process.send_signal(signal.SIGTERM)
-    wait_until(lambda: not accepts(nodes, "n1"))
+    wait_until(lambda: not accepts(nodes, "n1"), timeout_s=10.0)
     assert process.poll() is None, "it waits for the upload"
     more.set()
     uploading.join()

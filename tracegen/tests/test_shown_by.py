@@ -14,21 +14,26 @@ pytestmark = pytest.mark.simulations
 SHOWN_BY: Final = {name: scenario for name in catalogue.names() if (scenario := catalogue.find(name).shown_by)}
 SEEDS: Final = range(1, 17)
 """A kill between two steps depends on chance."""
+STRIPE_SEEDS: Final = range(1, 9)
+"""Mutants of stripes must show sooner, and in a run that gets to its end."""
 
 
 @pytest.mark.parametrize("name", sorted({*SHOWN_BY.values(), "members-at-random", "members-dead-for-good"}))
 def test_the_honest_server_is_not_accused(name: str, tmp_path: Path) -> None:
     scenario = scenarios.find(name)
-    assert try_seed(scenario.seed, (), tmp_path, scenario=scenario).found == ()
+    for seed in {1, scenario.seed}:
+        assert try_seed(seed, (), tmp_path, scenario=scenario).found == ()
 
 
 @pytest.mark.parametrize("mutant", SHOWN_BY)
 def test_a_mutant_is_found_where_it_matters(mutant: str, tmp_path: Path) -> None:
     scenario = scenarios.find(SHOWN_BY[mutant])
-    for seed in dict.fromkeys((scenario.seed, *SEEDS)):
+    is_of_stripes = mutant.startswith("stripe-")
+    seeds = dict.fromkeys((scenario.seed, *(STRIPE_SEEDS if is_of_stripes else SEEDS)))
+    for seed in seeds:
         outcome = try_seed(seed, (mutant,), tmp_path, scenario=scenario)
         assert not outcome.is_crash, outcome.found
-        if outcome.found:
+        if outcome.found and (outcome.operations or not is_of_stripes):
             print(f"seed {seed} of {scenario.name} shows {mutant}")
             return
-    pytest.fail(f"{len(SEEDS)} seeds do not show {mutant}")
+    pytest.fail(f"{len(seeds)} seeds do not show {mutant}")
