@@ -25,6 +25,7 @@ from checker.errors import CannotCheck
 
 DEEP = "deep"  # models whose names begin with this take minutes, and are checked only on request
 HEAP_MB = 4096
+SMALL_STATES_MAX = 20_000  # a few seconds of TLC
 SHARED = "tla"  # the directory of modules that every spec may use
 _COUNT = re.compile(r"^\\\*\s*distinct states:\s*([\d,]+)\s*$", re.MULTILINE)
 _MODULE = re.compile(r"^\\\*\s*module:\s*(\w+)\s*$", re.MULTILINE)
@@ -112,7 +113,6 @@ class TwinResult(msgspec.Struct, frozen=True):
     cpu_seconds: float = 0.0
     fault: str | None = None
     cannot: str | None = None
-    log: list[str] = []
 
 
 # -- reading ----------------------------------------------------------------------------------------------------------
@@ -193,10 +193,15 @@ def read_twins(path: Path, models: Sequence[Model]) -> list[Twin]:
 
 @dataclass(frozen=True, slots=True)
 class Suite:
-    """All models and twins of one spec."""
+    """All models of one spec, quickest first, and its twins."""
 
     models: list[Model]
     twins: list[Twin]
+
+    @property
+    def long_models(self) -> list[Model]:
+        """The models that are too large to check for each change. A spec's quickest model is never one of them."""
+        return [model for model in self.models[1:] if model.is_deep or (model.states or 0) > SMALL_STATES_MAX]
 
     def model(self, name: str) -> Model:
         return next(model for model in self.models if model.name == name)
@@ -214,6 +219,12 @@ def read_suite(spec: str, specs: Path) -> Suite:
     """
     models = find_models(spec, specs / (spec if (specs / spec).is_dir() else SHARED))
     return Suite(models, read_twins(specs / "twins" / f"{spec}.toml", models))
+
+
+def read_suites(specs: Path) -> dict[str, Suite]:
+    """The suite of every spec that has a model in a directory of `specs`, by name. Raises as `read_suite` does."""
+    names = {path.name.partition("MC.")[0].lower() for path in specs.glob("*/*MC.*.cfg")}
+    return {name: read_suite(name, specs) for name in sorted(names)}
 
 
 # -- checking ---------------------------------------------------------------------------------------------------------
@@ -294,7 +305,6 @@ def check_twin(tool: tlc.Tool, model: Model, twin: Twin, *, workers: int, timeou
         cpu_seconds=_cpu_seconds() - before,
         fault=fault,
         cannot=cannot,
-        log=outcome.log,
     )
 
 

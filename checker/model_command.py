@@ -12,7 +12,7 @@ from rich.console import Console
 from checker import tlc
 from checker.errors import CannotCheck
 from checker.model import Model, ModelResult, Report, Suite, Twin, TwinResult, check, read_suite
-from checker.results import LogWriter
+from checker.results import Recorder
 from checker.terminal import Terminal, echo, echo_json
 
 SPECS = Path(__file__).resolve().parents[1] / "spec"
@@ -28,8 +28,8 @@ def model_command(
     ] = None,
     workers: Annotated[int | None, typer.Option(min=1, help="TLC's workers.", show_default="one a core")] = None,
     timeout_s: Annotated[float, typer.Option("--timeout", min=1, help="Time limit for each, in seconds.")] = 900.0,
-    keep_logs: Annotated[
-        bool, typer.Option("--keep-logs", help="Keep TLC's logs beside the spec, and write RESULTS.md from them.")
+    record: Annotated[
+        bool, typer.Option("--record", help="Record each long model that holds in long-runs.csv and RESULTS.md.")
     ] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object and nothing else.")] = False,
     tlc_jar: Annotated[Path | None, typer.Option("--tlc-jar", help="The tla2tools.jar to use.")] = None,
@@ -52,7 +52,7 @@ def model_command(
             timeout_s=timeout_s,
         )
         names = [*(f"model {model.name}" for model in models), *(f"twin {twin.name}" for twin in twins)]
-        report = _show(console, names, run, LogWriter(specs, spec, suite).keep if keep_logs else None)
+        report = _show(console, names, run, Recorder(specs, spec, suite) if record else None)
     except CannotCheck as error:
         echo(f"could not check: {error}", err=True)
         raise typer.Exit(2) from None
@@ -76,7 +76,7 @@ def _show(
     console: Console,
     names: Sequence[str],
     run: Callable[..., Report],
-    keep: Callable[[ModelResult | TwinResult], None] | None,
+    recorder: Recorder | None,
 ) -> Report:
     """Run the check, and print a line for each result as it comes; `names` has what is checked, in order."""
     width = max(map(len, names))
@@ -86,8 +86,8 @@ def _show(
 
         def seen(result: ModelResult | TwinResult) -> None:
             console.print(_line(result, width), markup=False)
-            if keep is not None:
-                keep(result)
+            if recorder is not None and isinstance(result, ModelResult):
+                recorder.record(result)
             status.update(f"{next(left, 'done')} …")
 
         return run(seen=seen)

@@ -1,171 +1,110 @@
-"""Keeps TLC's logs of bounded models and broken twins, and writes RESULTS.md from them, so that no figure is typed.
+"""Records the runs of models that take too long to repeat for each change, and writes RESULTS.md.
 
-    <specs>/logs/<spec>/<model>.log            one log a model
-    <specs>/logs/<spec>/twins/<twin>.log       and one a twin
-    <specs>/logs/<spec>.weaken.log             the last complete run of `checker weaken`, all YAML
-    <specs>/RESULTS.md                         the tables
-
-A log begins with what was run, as YAML up to a line `---`. What follows are TLC's own messages; the tables take the
-numbers of states from there. Of a counterexample there are the steps, without the states.
+`<specs>/long-runs.csv` has one row for each long model that held. The row has a digest of what TLC read, so it is stale
+once that changes. Small models and twins leave no record: they are checked again instead.
 """
 
+import csv
+import hashlib
 import platform
 import re
-import subprocess
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from datetime import date
 from pathlib import Path
 from typing import Final
 
 import msgspec
-import yaml
 
-from checker import tla_source, tlc
+from checker import tla_source
 from checker.errors import CannotCheck
-from checker.model import Model, ModelResult, Suite, Twin, TwinResult, read_suite
-from checker.weaken import NO_VERDICT, Report
+from checker.libraries import module_texts
+from checker.model import Model, ModelResult, Suite, read_suites
 
-LOGS: Final = "logs"
-TWINS: Final = "twins"
-WEAKEN_LOG: Final = ".weaken.log"
+LONG_RUNS: Final = "long-runs.csv"
 PAGE: Final = "RESULTS.md"
-WIDTH: Final = 100
-_DEPTH = re.compile(r"depth of the complete state graph search is (\d+)")
+DIGEST_DIGITS: Final = 16
+_VERSION = re.compile(r"TLC2 Version (\S+)")
 _THEOREM = re.compile(r"^THEOREM (\w+) ==\s*(\w+(?: \\/ \w+)*) =>\s*(.+?)(?=\n\s*\n|\n\S)", re.MULTILINE | re.DOTALL)
 
 
-class Run(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
-    """What was run, and how it ended. `ended` is false if TLC was stopped, or could not check the model.
-
-    `modules` is the Git tree of the modules: unlike a commit, it stays the same when a branch is rebased.
-    `promises` are the theorems about the model's specification, as sentences, each with the checks that it names; of a
-    twin, they are those that it breaks.
-    """
+class LongRun(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A complete search of a model, in which everything held. `tlc` is TLC's version."""
 
     spec: str
     model: str
-    about: str
-    command: str
-    result: str
-    ended: bool
-    seconds: float
-    cpu_seconds: float
-    modules: str
-    machine: str
-    twin: str = ""
-    change: str = ""
-    breaks: str = ""
-    promises: dict[str, list[str]] = {}
-
-
-class Log(msgspec.Struct, frozen=True):
-    """A log: what was run, and the numbers that TLC reported."""
-
-    run: Run
-    distinct: int
-    generated: int
-    depth: int | None
-
-
-class WeakenLog(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A run of `checker weaken` over all weakenings: the size of its corpus, the models it had, and what it found."""
-
-    command: str
-    traces: int
-    events: int
-    model_states_max: int
-    models: list[str]
-    seconds: int
+    digest: str
+    distinct_states: int
     cpu_seconds: int
-    report: Report
-    modules: str = ""
-    machine: str = ""
+    tlc: str
+    day: date
+    machine: str
 
 
-# -- keeping ----------------------------------------------------------------------------------------------------------
+def digest(model: Model) -> str:
+    """A digest of a model's configuration and of every module that it extends or instantiates, without comments."""
+    modules = tla_source.dependencies(module_texts(model.directories), model.module.stem)
+    texts = [tla_source.without_comments(model.config.read_text(encoding="utf-8")), *sorted(modules.values())]
+    lines = (line.rstrip() for text in texts for line in text.splitlines())
+    return hashlib.sha256("\n".join(filter(None, lines)).encode()).hexdigest()[:DIGEST_DIGITS]
 
 
-class LogWriter:
-    """Keeps the logs of one spec's suite, and the page. Logs of models and twins that are gone are deleted."""
+def read_runs(specs: Path) -> list[LongRun]:
+    """All recorded runs, stale ones included. Raises CannotCheck if a row is malformed."""
+    path = specs / LONG_RUNS
+    lines = path.read_text(encoding="utf-8").splitlines() if path.exists() else []
+    try:
+        return msgspec.convert(list(csv.DictReader(lines)), list[LongRun], strict=False)
+    except msgspec.ValidationError as error:
+        raise CannotCheck(f"{path}: {error}; delete the row, and check its model again with --record") from error
+
+
+def current_run(runs: Iterable[LongRun], spec: str, model: Model) -> LongRun | None:
+    """The run of this model as it is now; None if there is none, or only a stale one."""
+    wanted = spec, model.name, digest(model), model.states
+    return next((run for run in runs if (run.spec, run.model, run.digest, run.distinct_states) == wanted), None)
+
+
+class Recorder:
+    """Records the results of a spec's long models. Make it before TLC starts, as it takes the digests then."""
 
     def __init__(self, specs: Path, spec: str, suite: Suite) -> None:
+        read_runs(specs)  # report a malformed file before the search, not after it
         self._specs = specs
         self._spec = spec
         self._suite = suite
-        self._folder = specs / LOGS / spec
-        self._modules = _tree(specs, suite.models[0].module.parent.name)
-        self._machine = _machine()
-        for folder, every in ((self._folder, suite.models), (self._folder / TWINS, suite.twins)):
-            folder.mkdir(parents=True, exist_ok=True)
-            for path in folder.glob("*.log"):
-                if path.stem not in {each.name for each in every}:
-                    path.unlink()
+        self._digests = {model.name: digest(model) for model in suite.long_models}
 
-    def keep(self, result: ModelResult | TwinResult) -> None:
-        """Write the log of a result, in place of an earlier one, and the page."""
-        if isinstance(result, ModelResult):
-            path = self._folder / f"{result.model}.log"
-            model = self._suite.model(result.model)
-            run = self._run(model, model.name, model.says, result, "holds")
-        else:
-            path = self._folder / TWINS / f"{result.twin}.log"
-            run = self._run_of_twin(next(twin for twin in self._suite.twins if twin.name == result.twin), result)
-        head = yaml.safe_dump(msgspec.to_builtins(run), sort_keys=False, width=WIDTH, allow_unicode=True)
-        path.write_text(f"{head}---\n" + "\n".join(result.log) + "\n", encoding="utf-8")
+    def record(self, result: ModelResult) -> None:
+        """Replace the model's row, or delete it if the model does not hold, and write the page.
+
+        A search that did not end changes nothing. Rows of models that no longer exist are deleted. Raises CannotCheck
+        if the model was edited meanwhile.
+        """
+        if result.model not in self._digests or result.cannot is not None:
+            return
+        if digest(self._suite.model(result.model)) != self._digests[result.model]:
+            raise CannotCheck(f"the model {result.model} was edited during the run; check it again")
+        others = self._digests.keys() - {result.model}
+        runs = [run for run in read_runs(self._specs) if run.spec != self._spec or run.model in others]
+        if result.fault is None:
+            runs.append(self._run(result))
+        with (self._specs / LONG_RUNS).open("w", encoding="utf-8", newline="") as file:
+            rows = sorted(map(msgspec.structs.astuple, runs))
+            csv.writer(file, lineterminator="\n").writerows([LongRun.__struct_fields__, *rows])
         (self._specs / PAGE).write_text(results_page(self._specs), encoding="utf-8")
 
-    def _run_of_twin(self, twin: Twin, result: TwinResult) -> Run:
-        return msgspec.structs.replace(
-            self._run(self._suite.model(twin.model), twin.name, twin.why, result, "refuted", twin.breaks),
-            twin=twin.name,
-            change=f"{twin.module}: {twin.replace.strip()} instead of {twin.find.strip()}",
-            breaks=twin.breaks,
-        )
-
-    def _run(
-        self,
-        model: Model,
-        name: str,
-        about: str,
-        result: ModelResult | TwinResult,
-        expected: str,
-        check: str | None = None,
-    ) -> Run:
-        """What models and twins have in common; `expected` is the result if there is no fault."""
-        return Run(
+    def _run(self, result: ModelResult) -> LongRun:
+        version = _VERSION.search("\n".join(result.log))
+        return LongRun(
             spec=self._spec,
-            model=model.name,
-            about=about,
-            command=f"checker model --spec {self._spec} --only {name}",
-            result=result.cannot or result.fault or expected,
-            ended=result.cannot is None,
-            seconds=round(result.seconds, 1),
-            cpu_seconds=round(result.cpu_seconds, 1),
-            modules=self._modules,
-            machine=self._machine,
-            promises=promises(model, check),
+            model=result.model,
+            digest=self._digests[result.model],
+            distinct_states=result.distinct_states,
+            cpu_seconds=round(result.cpu_seconds),
+            tlc=version[1] if version else "unknown",
+            day=date.today(),
+            machine=_machine(),
         )
-
-
-def keep_weaken_log(specs: Path, spec: str, log: WeakenLog) -> None:
-    """Write the log, in place of an earlier one, and the page."""
-    fields = msgspec.to_builtins(msgspec.structs.replace(log, modules=_tree(specs), machine=_machine()))
-    (specs / LOGS).mkdir(exist_ok=True)
-    text = yaml.safe_dump(fields, sort_keys=False, width=WIDTH, allow_unicode=True)
-    (specs / LOGS / f"{spec}{WEAKEN_LOG}").write_text(text, encoding="utf-8")
-    (specs / PAGE).write_text(results_page(specs), encoding="utf-8")
-
-
-def _tree(specs: Path, modules: str = "tla") -> str:
-    """The Git tree of the modules, marked if they differ from it; empty outside of Git."""
-    found = _git(specs, "rev-parse", "--short", f"HEAD:./{modules}")
-    return found and found + (" with changes" if _git(specs, "status", "--porcelain", modules) else "")
-
-
-def _git(folder: Path, *arguments: str) -> str:
-    try:
-        return subprocess.run(["git", *arguments], cwd=folder, capture_output=True, text=True).stdout.strip()
-    except OSError:
-        return ""
 
 
 def _machine() -> str:
@@ -180,21 +119,28 @@ def _read(path: str) -> str:
         return ""
 
 
-def promises(model: Model, check: str | None = None) -> dict[str, list[str]]:
-    """The theorems about a model's specification, as sentences, with the checks that each names.
+# -- theorems ---------------------------------------------------------------------------------------------------------
 
-    A theorem counts if the model has one of its checks, or just this `check`. It may name a list of checks instead.
-    """
-    source = tla_source.read(model.module.parent, model.module.stem)
-    found = {}
+
+class Promise(msgspec.Struct, frozen=True):
+    """A theorem: its name as a sentence, the `names` in its conclusion, and the `checks` that these stand for."""
+
+    sentence: str
+    names: tuple[str, ...]
+    checks: frozenset[str]
+
+
+def promises(model: Model) -> list[Promise]:
+    """The theorems about a model's specification of which the model has at least one check."""
+    texts = module_texts([model.module.parent])
+    source = tla_source.parse(texts, model.module.stem)
+    found = []
     for module in sorted(source.modules):
-        path = model.module.with_name(f"{module}.tla")
-        for theorem, about, body in _THEOREM.findall(path.read_text(encoding="utf-8") if path.is_file() else ""):
-            names = re.findall(r"\w+", body)
-            wanted = {check} if check else set(model.checks)
-            checks = {each for name in names for each in checks_of(name, source)}
-            if model.specification in about.split() and wanted & checks:
-                found[sentence(theorem)] = names
+        for theorem, about, body in _THEOREM.findall(texts.get(module, "")):
+            names = tuple(re.findall(r"\w+", body))
+            checks = frozenset(each for name in names for each in checks_of(name, source))
+            if model.specification in about.split() and checks.intersection(model.checks):
+                found.append(Promise(sentence(theorem), names, checks))
     return found
 
 
@@ -213,110 +159,43 @@ def sentence(name: str) -> str:
 # -- the page ---------------------------------------------------------------------------------------------------------
 
 
-def read_log(path: Path) -> Log:
-    """Read a log. Raises CannotCheck if it is not one."""
-    head, _, output = path.read_text(encoding="utf-8").partition("\n---\n")
-    try:
-        run = msgspec.convert(yaml.safe_load(head), Run)
-    except (yaml.YAMLError, msgspec.ValidationError) as error:
-        raise CannotCheck(f"{path}: {error}; delete it, and run the model again with --keep-logs") from error
-    generated, distinct = tlc.counts(output) or (0, 0)
-    depth = _DEPTH.search(output)
-    return Log(run, distinct, generated, int(depth[1]) if depth else None)
-
-
 def results_page(specs: Path) -> str:
-    """The text of RESULTS.md, from the logs alone."""
-    return "\n".join(_page(specs)) + "\n"
+    """The text of RESULTS.md: the promises, models and twins of each spec, and the recorded runs."""
+    return "\n".join(_page(read_suites(specs), read_runs(specs))) + "\n"
 
 
-def _page(specs: Path) -> Iterator[str]:
-    yield "# Results of model checking\n"
-    yield "`checker model --keep-logs` writes this page from TLC's logs in `logs/`: edit neither.\n"
-    yield "Each row is a run that ended; its log begins with the command that repeats it. Seconds of CPU are"
-    yield "comparable; seconds by the clock depend on what else the machine did."
-    for folder in sorted(path for path in (specs / LOGS).iterdir() if path.is_dir()):
-        models = _logs(folder)
-        twins = _logs(folder / TWINS)
-        yield f"\n## {folder.name.capitalize()}\n"
-        yield from _promises(models, twins)
-        yield from _models(models)
-        yield from _twins(twins)
-        yield from _missing(read_suite(folder.name, specs), [*models, *twins])
-    for path in sorted((specs / LOGS).glob(f"*{WEAKEN_LOG}")):
-        yield f"\n## {path.name.removesuffix(WEAKEN_LOG).capitalize()}, with one condition removed\n"
-        yield from _weakenings(path)
+def _page(suites: Mapping[str, Suite], runs: Sequence[LongRun]) -> Iterator[str]:
+    yield "# Models and their results\n"
+    yield f"This page is generated from the specs and from [`{LONG_RUNS}`]({LONG_RUNS}).\n"
+    yield "`checker model --spec SPEC --only NAME` checks a model or a twin. A model passes if everything holds and TLC"
+    yield "finds exactly the number of states below. Small models and twins are checked for each change, and leave no"
+    yield "record. `--record` records the run of a long model, which counts until its modules or configuration change."
+    for spec, suite in suites.items():
+        yield f"\n## {spec.capitalize()}"
+        yield from _promises(suite)
+        yield "\n| model | what happens | distinct states | recorded run |"
+        yield "|---|---|--:|---|"
+        for model in suite.models:
+            run = _describe(current_run(runs, spec, model)) if model in suite.long_models else "(small)"
+            yield f"| {model.name} | {model.says} | {model.states or 0:,} | {run} |"
+        yield "\n| broken twin | why it must fail | in the model | breaks |"
+        yield "|---|---|---|---|"
+        yield from (f"| {twin.name} | {twin.why} | {twin.model} | `{twin.breaks}` |" for twin in suite.twins)
 
 
-def _logs(folder: Path) -> list[Log]:
-    logs = [read_log(path) for path in sorted(folder.glob("*.log"))]
-    return sorted(logs, key=lambda log: (log.run.model, log.run.twin) if log.run.twin else (log.distinct, ""))
+def _describe(run: LongRun | None) -> str:
+    return f"holds: {run.day}, TLC {run.tlc}, {run.cpu_seconds:,} s of CPU" if run else "**none, or stale**"
 
 
-def _promises(models: Iterable[Log], twins: Sequence[Log]) -> Iterator[str]:
-    ended = [log.run for log in models if log.run.ended]
-    yield "| promise | checked as | in the models | twins that break it |"
-    yield "|---|---|---|--:|"
-    found = {promise: checks for run in ended for promise, checks in run.promises.items()}
-    held = {promise: [run.model for run in ended if promise in run.promises] for promise in found}
-    for promise in sorted(found, key=lambda promise: -len(held[promise])):
-        checks = ", ".join(f"`{check}`" for check in found[promise])
-        broken = sum(twin.run.ended and promise in twin.run.promises for twin in twins)
-        yield f"| {promise} | {checks} | {', '.join(held[promise])} | {broken} |"
-
-
-def _models(logs: Iterable[Log]) -> Iterator[str]:
-    ended = [log for log in logs if log.run.ended]
-    yield "\n| model | what happens | distinct states | generated | depth | s of CPU | s | result |"
-    yield "|---|---|--:|--:|--:|--:|--:|---|"
-    for log in ended:
-        yield (
-            f"| {log.run.model} | {log.run.about} | {log.distinct:,} | {log.generated:,} | {log.depth or ''} "
-            f"| {log.run.cpu_seconds:,.0f} | {log.run.seconds:,.0f} | {log.run.result} |"
-        )
-    distinct, generated = sum(log.distinct for log in ended), sum(log.generated for log in ended)
-    cpu_seconds, seconds = sum(log.run.cpu_seconds for log in ended), sum(log.run.seconds for log in ended)
-    yield f"| {len(ended)} models | | {distinct:,} | {generated:,} | | {cpu_seconds:,.0f} | {seconds:,.0f} | |"
-
-
-def _twins(logs: Iterable[Log]) -> Iterator[str]:
-    ended = [log for log in logs if log.run.ended]
-    yield "\n| broken twin | why it must fail | in the model | breaks | after states | s of CPU | result |"
-    yield "|---|---|---|---|--:|--:|---|"
-    for log in ended:
-        yield (
-            f"| {log.run.twin} | {log.run.about} | {log.run.model} | `{log.run.breaks}` | {log.distinct:,} "
-            f"| {log.run.cpu_seconds:,.0f} | {log.run.result} |"
-        )
-
-
-def _weakenings(path: Path) -> Iterator[str]:
-    try:
-        log = msgspec.convert(yaml.safe_load(path.read_text(encoding="utf-8")), WeakenLog)
-    except (yaml.YAMLError, msgspec.ValidationError) as error:
-        raise CannotCheck(f"{path}: {error}; delete it, and run `checker weaken` again with --keep-log") from error
-    judged, killed = log.report.judged, log.report.killed
-    by_corpus = sum(bool(one.corpus) for one in judged)
-    undefined = sum(one.corpus.startswith(NO_VERDICT) for one in judged)
-    yield f"`{log.command}` wrote `{LOGS}/{path.name}`."
-    yield f"The corpus had {log.traces:,} traces with {log.events:,} events. What it missed was tried on the models of"
-    yield f"at most {log.model_states_max:,} states ({', '.join(log.models) or 'none'}), and on no larger one.\n"
-    yield "| weakenings | change a verdict | make a replay fail | change a model | survive | faults | s of CPU | s |"
-    yield "|--:|--:|--:|--:|--:|--:|--:|--:|"
-    yield (
-        f"| {len(judged)} | {by_corpus - undefined} | {undefined} | {killed - by_corpus} | {len(judged) - killed} "
-        f"| {len(log.report.faults)} | {log.cpu_seconds:,} | {log.seconds:,} |"
-    )
-    if killed < len(judged):
-        yield "\nA survivor is a fault unless `twins/survivors.toml` explains it:\n"
-        yield from (f"- `{one.name}`" for one in judged if not one.killed)
-
-
-def _missing(suite: Suite, logs: Iterable[Log]) -> Iterator[str]:
-    """The models and twins of which no run has ended, with what is known."""
-    results = {log.run.twin or log.run.model: log.run.result for log in logs}
-    ended = {log.run.twin or log.run.model for log in logs if log.run.ended}
-    names = [name for name in (*(m.name for m in suite.models), *(t.name for t in suite.twins)) if name not in ended]
-    if names:
-        yield "\nNo run of these has ended yet, so the page shows nothing of them:\n"
-        yield from (f"- {name}: {results.get(name, 'not run with --keep-logs')}" for name in names)
+def _promises(suite: Suite) -> Iterator[str]:
+    models: dict[Promise, list[str]] = {}
+    for model in suite.models:
+        for promise in promises(model):
+            models.setdefault(promise, []).append(model.name)
+    if models:
+        yield "\n| promise | checked as | in the models | twins that break it |"
+        yield "|---|---|---|--:|"
+    for promise, names in sorted(models.items(), key=lambda item: -len(item[1])):
+        checks = ", ".join(f"`{name}`" for name in promise.names)
+        broken = sum(twin.model in names and twin.breaks in promise.checks for twin in suite.twins)
+        yield f"| {promise.sentence} | {checks} | {', '.join(names)} | {broken} |"

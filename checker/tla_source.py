@@ -28,8 +28,11 @@ _SECTION = re.compile(
 )
 _NAMES: Final = r"\s+(\w+(?:\([_, ]*\))?(?:\s*,\s*\w+(?:\([_, ]*\))?)*)"
 _EXTENDS = re.compile(rf"^ *EXTENDS{_NAMES}", re.MULTILINE)
+_IMPORTS = re.compile(rf"\b(?:EXTENDS|INSTANCE){_NAMES}")
 _VARIABLES = re.compile(rf"^ *VARIABLES?{_NAMES}", re.MULTILINE)
 _CONSTANTS = re.compile(rf"^ *CONSTANTS?{_NAMES}", re.MULTILINE)
+_IN_CODE = re.compile(r'\(\*|\\\*.*|(?P<string>"(?:[^"\\\n]|\\.)*")')
+_IN_COMMENT = re.compile(r"\(\*|\*\)")
 _PRIMED = re.compile(r"[\w\])]'|\bUNCHANGED\b")
 _CALL = re.compile(r"^([A-Za-z_]\w*)\((.*)\)$", re.DOTALL)
 _QUANTIFIED = re.compile(r"^\\A\s+(\w+)\s+\\in\s+([^:]+?)\s*:\s*(.*)$", re.DOTALL)
@@ -99,6 +102,17 @@ def parse(texts: Mapping[str, str], module: str) -> Source:
     return Source(definitions, tuple(variables), frozenset(seen), tuple(constants))
 
 
+def dependencies(texts: Mapping[str, str], module: str) -> dict[str, str]:
+    """The texts, without comments, of a module and of all in `texts` that it extends or instantiates, at any depth."""
+    found: dict[str, str] = {}
+    waiting = {module} & texts.keys()
+    while waiting:
+        name = waiting.pop()
+        found[name] = without_comments(texts[name])
+        waiting |= (_declared(_IMPORTS, found[name]).keys() & texts.keys()) - found.keys()
+    return found
+
+
 def _declared(declaration: re.Pattern[str], text: str) -> dict[str, None]:
     return {name: None for names in declaration.findall(text) for name in re.findall(r"\w+", names) if name != "_"}
 
@@ -107,23 +121,18 @@ def without_comments(text: str) -> str:
     """The text without its comments. Blanks replace block comments, so that columns stay the same."""
     kept: list[str] = []
     depth, position = 0, 0
-    while position < len(text):
-        pair = text[position : position + 2]
-        if pair == "(*":
-            depth += 1
+    while found := (_IN_COMMENT if depth else _IN_CODE).search(text, position):
         if depth:
-            closes = pair == "*)"
-            width = 2 if pair in ("(*", "*)") else 1
-            kept.append("".join("\n" if character == "\n" else " " for character in text[position : position + width]))
-            depth -= closes
-            position += width
-        elif pair == "\\*":
-            end = text.find("\n", position)
-            position = len(text) if end < 0 else end
+            kept.append(_blanks(text[position : found.end()]))
         else:
-            kept.append(text[position])
-            position += 1
-    return "".join(kept)
+            kept += text[position : found.start()], "  " if found[0] == "(*" else found["string"] or ""
+        depth += (found[0] == "(*") - (found[0] == "*)")
+        position = found.end()
+    return "".join(kept) + (_blanks(text[position:]) if depth else text[position:])
+
+
+def _blanks(text: str) -> str:
+    return "\n".join(" " * len(line) for line in text.split("\n"))
 
 
 def _definitions(text: str, module: str) -> Iterator[Definition]:

@@ -2,7 +2,6 @@
 
 import os
 import random
-import shlex
 import shutil
 import tempfile
 from dataclasses import replace
@@ -17,7 +16,6 @@ from checker import tlc
 from checker.errors import CannotCheck
 from checker.manifest import Manifest
 from checker.model import Model, find_models
-from checker.results import WeakenLog, keep_weaken_log
 from checker.terminal import Terminal, echo, echo_json
 from checker.weaken import MODEL_STATES_MAX, Corpus, Judged, Judges, ModelJudge, Report, read_survivors, report
 from checker.weakenings import Weakening, weakenings
@@ -41,9 +39,6 @@ def weaken_command(
     ] = MODEL_STATES_MAX,
     jobs: Annotated[int | None, typer.Option(min=1, help="TLCs at a time.", show_default="one a core")] = None,
     timeout_s: Annotated[float, typer.Option("--timeout", min=1, help="Seconds for each TLC, at most.")] = 300.0,
-    keep_log: Annotated[
-        bool, typer.Option("--keep-log", help="Keep the results in logs/ beside the manifest, and write RESULTS.md.")
-    ] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object and nothing else.")] = False,
     tlc_jar: Annotated[Path | None, typer.Option("--tlc-jar", help="The tla2tools.jar to use.")] = None,
 ) -> None:
@@ -52,10 +47,7 @@ def weaken_command(
     Example: checker weaken runs/corpus --only Accept
     """
     console = Terminal(stderr=as_json)
-    began = os.times()
     try:
-        if keep_log and (only or sample):
-            raise CannotCheck("--keep-log is for a run of all weakenings: leave out --only and --sample")
         with tempfile.TemporaryDirectory(prefix="weaken-") as scratch:
             spec = _snapshot(manifests.read(manifest or manifests.find()), Path(scratch, "modules"))
             every = weakenings(spec)
@@ -67,10 +59,6 @@ def weaken_command(
             judged = _judge(console, judges, chosen)
         survivors = read_survivors(spec.path.parent / "twins" / "survivors.toml")
         result = report(judged, chosen, survivors, whole=len(chosen) == len(every))
-        if keep_log:
-            options = [*(["--manifest", manifest] if manifest else []), *(["--each"] if each else [])]
-            words = [*runs, *options, "--model-states", model_states, "--jobs", judges.jobs]
-            keep_weaken_log(spec.path.parent, spec.name, _log(words, corpora, models, model_states, began, result))
     except CannotCheck as error:
         echo(f"could not check: {error}", err=True)
         raise typer.Exit(2) from None
@@ -90,31 +78,6 @@ def _judge(console: Console, judges: Judges, chosen: list[Weakening]) -> list[Ju
             status.update(f"{next(left)} weakenings left …")
 
         return judges.judge(chosen, seen)
-
-
-def _log(
-    words: list[object],
-    corpora: list[Corpus],
-    models: list[Model],
-    states_max: int,
-    began: os.times_result,
-    result: Report,
-) -> WeakenLog:
-    ended = os.times()
-    return WeakenLog(
-        command=f"checker weaken {shlex.join(map(str, words))} --keep-log",
-        traces=sum(len(corpus.names) for corpus in corpora),
-        events=sum(corpus.events for corpus in corpora),
-        model_states_max=states_max,
-        models=[model.name for model in models],
-        seconds=round(ended.elapsed - began.elapsed),
-        cpu_seconds=round(_cpu_seconds(ended) - _cpu_seconds(began)),
-        report=result,
-    )
-
-
-def _cpu_seconds(times: os.times_result) -> float:
-    return times.user + times.system + times.children_user + times.children_system
 
 
 def _snapshot(manifest: Manifest, folder: Path) -> Manifest:

@@ -1,4 +1,4 @@
-"""`checker model` on our own specs, and on small specs that are each wrong in one way; always with the real TLC."""
+"""`checker model` on small specs that are each wrong in one way; always with the real TLC."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -6,19 +6,9 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from checker import model, tla_source, tlc
+from checker import model
 from checker.cli import app
 from checker.errors import CannotCheck
-from checker.model_command import SPECS
-
-REGISTER = model.read_suite("register", SPECS)
-BUCKET = model.read_suite("bucket", SPECS)
-LEASES = model.read_suite("leases", SPECS)
-TIERING = model.read_suite("tiering", SPECS)
-SMALLEST = 2
-QUICK_TWINS = ["acknowledge-before-quorum", "propose-without-quorum", "stale-read"]
-
-QUICK_TWINS_OF_TIERING = ["evict-unsettled", "life-begins-with-the-look"]
 
 COUNTER = """---- MODULE Counter ----
 EXTENDS Integers
@@ -69,83 +59,6 @@ def counter(tmp_path: Path) -> Write:
 def run_command(specs: Path, *options: str) -> tuple[int, str]:
     result = CliRunner().invoke(app, ["model", "--spec", "counter", "--specs", str(specs), "--workers", "1", *options])
     return result.exit_code, " ".join(result.output.split())
-
-
-@pytest.mark.parametrize("bounded", REGISTER.models[:SMALLEST], ids=lambda bounded: bounded.name)
-def test_a_small_model_of_the_register_holds_with_the_promised_number_of_states(bounded: model.Model) -> None:
-    result = model.check_model(tlc.locate(), bounded, workers=1, timeout_s=120)
-    assert (result.fault, result.cannot) == (None, None)
-
-
-@pytest.mark.parametrize("name", QUICK_TWINS)
-def test_a_broken_twin_of_the_register_is_refuted(name: str) -> None:
-    twin = next(twin for twin in REGISTER.twins if twin.name == name)
-    result = model.check_twin(tlc.locate(), REGISTER.model(twin.model), twin, workers=1, timeout_s=120)
-    assert (result.fault, result.cannot) == (None, None)
-
-
-@pytest.mark.parametrize(
-    "twin",
-    [*BUCKET.twins[:2], *(pytest.param(twin, marks=pytest.mark.deep) for twin in BUCKET.twins[2:])],
-    ids=lambda twin: twin.name,
-)
-def test_a_broken_twin_of_the_bucket_is_refuted(twin: model.Twin) -> None:
-    result = model.check_twin(tlc.locate(), BUCKET.model(twin.model), twin, workers=1, timeout_s=120)
-    assert (result.fault, result.cannot) == (None, None)
-
-
-def test_every_invariant_of_the_bucket_has_a_twin_that_breaks_it() -> None:
-    assert BUCKET.unbroken() == []
-
-
-@pytest.mark.deep
-def test_the_model_of_leases_holds() -> None:
-    result = model.check_model(tlc.locate(), LEASES.model("recall"), workers=1, timeout_s=300)
-    assert (result.fault, result.cannot, LEASES.unbroken()) == (None, None, [])
-
-
-def test_the_smallest_model_of_tiering_holds_with_the_promised_number_of_states() -> None:
-    result = model.check_model(tlc.locate(), TIERING.models[0], workers=1, timeout_s=120)
-    assert (result.fault, result.cannot) == (None, None)
-
-
-@pytest.mark.parametrize("name", QUICK_TWINS_OF_TIERING)
-def test_a_broken_twin_of_tiering_is_refuted(name: str) -> None:
-    twin = next(twin for twin in TIERING.twins if twin.name == name)
-    result = model.check_twin(tlc.locate(), TIERING.model(twin.model), twin, workers=1, timeout_s=120)
-    assert (result.fault, result.cannot) == (None, None)
-
-
-def test_every_invariant_of_tiering_has_a_twin_that_breaks_it() -> None:
-    assert TIERING.unbroken() == []
-
-
-def test_every_model_of_tiering_checks_every_invariant() -> None:
-    assert len({bounded.invariants for bounded in TIERING.models}) == 1
-
-
-def test_every_twin_changes_exactly_one_line() -> None:
-    for twin in (*REGISTER.twins, *TIERING.twins):
-        before = (SPECS / "tla" / f"{twin.module}.tla").read_text()
-        after = model.changed_module(SPECS / "tla", twin)
-        changed = [pair for pair in zip(before.splitlines(), after.splitlines(), strict=True) if pair[0] != pair[1]]
-        assert len(changed) == 1, twin.name
-
-
-def test_every_invariant_of_the_register_has_a_twin_that_breaks_it() -> None:
-    assert REGISTER.unbroken() == []
-
-
-def test_every_model_of_the_register_checks_every_invariant() -> None:
-    promises = set(tla_source.read(SPECS / "tla", "RegisterPromises").definitions["Promises"].conjuncts)
-    for bounded in REGISTER.models:
-        if not bounded.name.startswith(("commute", "listed", "linear", "deep-linear", "progress", "steps")):
-            assert promises | {"TypeOK"} <= set(bounded.invariants), bounded.name
-
-
-def test_the_models_of_commuting_events_check_just_that() -> None:
-    lemmas = {bounded.checks for bounded in REGISTER.models if bounded.name.startswith("commute")}
-    assert lemmas == {("EnabledWithout", "Commute")}
 
 
 def test_a_spec_that_is_as_it_should_be_exits_with_0(counter: Write) -> None:

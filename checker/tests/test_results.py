@@ -1,4 +1,4 @@
-"""The logs that `checker model --keep-logs` keeps, and the page that it writes from them."""
+"""The rows that `checker model --record` keeps of long models, and the page that shows them."""
 
 from pathlib import Path
 
@@ -6,91 +6,85 @@ import pytest
 
 from checker import model, results
 from checker.errors import CannotCheck
-from checker.model_command import SPECS
-from checker.tests.test_model import COUNTER, TWIN, Write, counter, run_command
+from checker.tests.test_model import CONFIG, COUNTER, Write, counter, run_command
 
 __all__ = ["counter"]
 
+HELD = model.ModelResult("deep", "", distinct_states=4, seconds=1)
 
-def test_the_page_has_what_tlc_counted_and_the_log_how_to_repeat_it(counter: Write) -> None:
-    specs = counter()
-    module = specs / "tla/CounterMC.tla"
-    module.write_text(
-        module.read_text().removesuffix("====\n") + "THEOREM ItNeverPassesTheTop == Spec => []Small\n====\n"
-    )
-    assert run_command(specs, "--keep-logs")[0] == 0
+
+@pytest.fixture
+def specs(counter: Write) -> Path:
+    """The counter with a long model, a theorem, an instantiated module, and a module that it does not use."""
+    specs = counter(counter=COUNTER.replace("Next ==", "L == INSTANCE Labels\nNext =="))
+    (specs / "tla/CounterMC.deep.cfg").write_text(CONFIG)
+    for name in ("Labels", "Unused"):
+        (specs / f"tla/{name}.tla").write_text(f'---- MODULE {name} ----\nLabel == "(* a *)"\n====\n')
+    edit(specs, "CounterMC.tla", "====", "THEOREM ItNeverPassesTheTop == Spec => []Small\n====")
+    return specs
+
+
+def edit(specs: Path, file: str, old: str, new: str) -> None:
+    text = (specs / "tla" / file).read_text()
+    assert old in text
+    (specs / "tla" / file).write_text(text.replace(old, new))
+
+
+def recorder(specs: Path) -> results.Recorder:
+    return results.Recorder(specs, "counter", model.read_suite("counter", specs))
+
+
+def is_current(specs: Path) -> bool:
+    deep = model.read_suite("counter", specs).model("deep")
+    return results.current_run(results.read_runs(specs), "counter", deep) is not None
+
+
+def test_only_a_long_model_leaves_a_row_and_the_page_shows_it(specs: Path) -> None:
+    assert run_command(specs, "--deep", "--record")[0] == 0
+    (run,) = results.read_runs(specs)
+    assert (run.model, run.distinct_states) == ("deep", 4) and run.tlc[0].isdigit()
     page = (specs / "RESULTS.md").read_text()
-    assert "| It never passes the top | `Small` | small | 1 |" in page
-    assert "| small | Counts to three. | 4 | 4 | 4 |" in page
-    assert "| counts-on | it must stop | small | `Small` | 5 |" in page
-    log = (specs / "logs/counter/small.log").read_text()
-    assert "command: checker model --spec counter --only small\n" in log
-    assert "4 distinct states found, 0 states left on queue." in log
-    assert str(specs) not in log
-
-
-def test_the_log_of_a_twin_has_the_steps_that_refute_it_without_the_states(counter: Write) -> None:
-    specs = counter()
-    run_command(specs, "--keep-logs")
-    log = (specs / "logs/counter/twins/counts-on.log").read_text()
-    assert "Counter: x < 5 instead of x < 3" in log
-    assert "Invariant Small is violated" in log
-    assert "5: <Next line 4" in log and "x = 4" not in log
-
-
-def test_what_did_not_end_is_named_apart(counter: Write) -> None:
-    specs = counter(counter=COUNTER.replace("x + 1", "y + 1"))
-    assert run_command(specs, "--keep-logs", "--only", "small")[0] == 2
-    before, _, after = (
-        (specs / "RESULTS.md")
-        .read_text()
-        .partition("No run of these has ended yet, so the page shows nothing of them:")
-    )
-    assert "| small |" not in before
-    assert "- small: " in after and "Unknown operator" in after
-
-
-def test_logs_of_twins_that_are_gone_are_deleted(counter: Write) -> None:
-    run_command(counter(), "--keep-logs")
-    specs = counter(twins=TWIN.replace("counts-on", "goes-on"))
-    run_command(specs, "--keep-logs", "--only", "small")
-    assert not (specs / "logs/counter/twins/counts-on.log").exists()
-
-
-def test_a_file_that_is_no_log_is_reported_with_what_to_do(tmp_path: Path) -> None:
-    (tmp_path / "x.log").write_text("model: x\n---\n")
-    with pytest.raises(CannotCheck, match="run the model again with --keep-logs"):
-        results.read_log(tmp_path / "x.log")
+    assert "| It never passes the top | `Small` | small, deep | 1 |" in page
+    assert f"| deep | Counts to three. | 4 | holds: {run.day}" in page
 
 
 @pytest.mark.parametrize(
-    "path", sorted((SPECS / "logs").glob("*/*.log")), ids=lambda path: f"{path.parent.name}-{path.stem}"
-)
-def test_a_kept_log_has_as_many_states_as_its_model_promises(path: Path) -> None:
-    log = results.read_log(path)
-    promised = model.read_suite(log.run.spec, SPECS).model(log.run.model).states
-    assert not log.run.ended or log.distinct == promised, f"run: {log.run.command} --keep-logs"
-
-
-@pytest.mark.parametrize(
-    "spec",
+    ("file", "old", "new", "is_stale"),
     [
-        pytest.param("register", marks=pytest.mark.deep),
-        "tiering",
-        "quota",
-        "bucket",
-        "volume",
-        "logtiering",
-        "access",
-        "keyrotation",
-        "retention",
-        "outbox",
-        "catalog",
-        "s3",
+        ("CounterMC.tla", "x <= Top", "x < Top", True),
+        ("Counter.tla", "x + 1", "x + 2", True),
+        ("Labels.tla", "(* a *)", "(* b *)", True),
+        ("CounterMC.deep.cfg", "Top = 3", "Top = 4", True),
+        ("CounterMC.deep.cfg", "states: 4", "states: 5", True),
+        ("Counter.tla", "VARIABLE x", "(* A (* nested *)\n comment. *)\nVARIABLE x \\* another", False),
+        ("Unused.tla", "Label", "Name", False),
     ],
 )
-def test_every_check_of_a_model_belongs_to_a_promise(spec: str) -> None:
-    """Except for types, and for the checks that a model takes only steps of the protocol."""
-    for bounded in model.read_suite(spec, SPECS).models:
-        for check in bounded.checks:
-            assert results.promises(bounded, check) or check.endswith(("TypeOK", "Steps", "Spec")), bounded.name
+def test_a_row_is_stale_exactly_if_the_model_changes(
+    specs: Path, file: str, old: str, new: str, is_stale: bool
+) -> None:
+    recorder(specs).record(HELD)
+    edit(specs, file, old, new)
+    assert is_current(specs) != is_stale
+    assert ("stale" in results.results_page(specs)) == is_stale
+
+
+def test_a_search_that_did_not_end_leaves_no_row_and_a_violation_deletes_the_row(specs: Path) -> None:
+    recorder(specs).record(model.ModelResult("deep", "", 4, 1, cannot="TLC was stopped"))
+    assert not is_current(specs)
+    recorder(specs).record(HELD)
+    recorder(specs).record(model.ModelResult("deep", "", 4, 1, fault="Small is violated"))
+    assert not is_current(specs)
+
+
+def test_a_model_that_is_edited_during_its_run_is_not_recorded(specs: Path) -> None:
+    started = recorder(specs)
+    edit(specs, "Counter.tla", "x + 1", "x + 2")
+    with pytest.raises(CannotCheck, match="edited during the run"):
+        started.record(HELD)
+
+
+def test_a_malformed_row_is_reported_with_what_to_do(specs: Path) -> None:
+    (specs / results.LONG_RUNS).write_text("spec,model\ncounter,deep\n")
+    code, output = run_command(specs, "--record")
+    assert code == 2 and "delete the row" in output

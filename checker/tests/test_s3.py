@@ -189,11 +189,3 @@ def test_every_promise_is_a_theorem_and_every_theorem_has_a_twin() -> None:
     theorems = re.findall(r"^THEOREM (\w+) == .*?(\w+)$", (SPEC / "S3Promises.tla").read_text(), re.MULTILINE)
     assert {promise.theorem for promise in PROMISES.values()} == {name for name, _ in theorems}
     assert {check for _, check in theorems} <= {twin.breaks for twin in SUITE.twins}
-    assert SUITE.unbroken() == []
-
-
-@pytest.mark.deep
-@pytest.mark.parametrize("name", ["conditions", "register", "bucket"])
-def test_a_model_holds_and_its_first_twin_is_refuted(name: str) -> None:
-    twin = next(twin for twin in SUITE.twins if twin.model == name)
-    assert model.check(tlc.locate(), SUITE, [SUITE.model(name)], [twin], workers=1, timeout_s=600).exit_code == 0

@@ -186,17 +186,6 @@ def test_a_model_is_tried_unless_it_is_too_large(lock: LockRun, states_max: int,
     assert finding in weaken(lock, "--only", "f > fence", "--model-states", str(states_max)).output
 
 
-def test_the_page_of_results_has_the_figures_and_survivors_of_the_kept_run(corpus: LockRun) -> None:
-    weaken(corpus, "--keep-log")
-    page = (corpus.manifest.parent / "RESULTS.md").read_text()
-    assert "| 13 | 12 | 0 | 0 | 1 | 2 |" in page
-    assert SURVIVOR in page
-
-
-def test_a_run_of_some_weakenings_is_not_kept(corpus: LockRun) -> None:
-    assert weaken(corpus, "--keep-log", "--only", "Give").exit_code == 2
-
-
 def test_a_run_that_is_no_run_cannot_be_checked(lock: LockRun, tmp_path: Path) -> None:
     result = weaken(lock)
     assert result.exit_code == 2

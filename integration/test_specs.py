@@ -1,0 +1,80 @@
+"""Our own specs: TLC checks each bounded model and refutes each twin, and no record of a long model is stale."""
+
+from typing import Final
+
+import pytest
+
+from checker import model, results, tla_source, tlc
+from checker.model_command import SPECS
+
+SUITES: Final = model.read_suites(SPECS)
+REGISTER: Final = SUITES["register"]
+TIMEOUT_S: Final = 6 * 3600.0
+
+
+@pytest.mark.parametrize(
+    "bounded",
+    [
+        pytest.param(
+            bounded,
+            id=f"{spec}-{bounded.name}",
+            marks=pytest.mark.deep if bounded in suite.long_models else pytest.mark.gate,
+        )
+        for spec, suite in SUITES.items()
+        for bounded in suite.models
+    ],
+)
+def test_a_model_holds_with_the_promised_number_of_states(bounded: model.Model) -> None:
+    result = model.check_model(tlc.locate(), bounded, workers=1, timeout_s=TIMEOUT_S)
+    assert (result.fault, result.cannot) == (None, None), "\n".join(result.behaviour)
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize(
+    ("suite", "twin"),
+    [pytest.param(suite, twin, id=f"{spec}-{twin.name}") for spec, suite in SUITES.items() for twin in suite.twins],
+)
+def test_a_twin_is_refuted(suite: model.Suite, twin: model.Twin) -> None:
+    result = model.check_twin(tlc.locate(), suite.model(twin.model), twin, workers=1, timeout_s=TIMEOUT_S)
+    assert (result.fault, result.cannot) == (None, None)
+
+
+@pytest.mark.parametrize("spec", SUITES)
+def test_each_long_model_has_a_recorded_run_that_is_not_stale(spec: str) -> None:
+    runs = results.read_runs(SPECS)
+    stale = [f"--only {each.name}" for each in SUITES[spec].long_models if not results.current_run(runs, spec, each)]
+    assert not stale, f"run: checker model --spec {spec} --record --timeout {TIMEOUT_S:.0f} {' '.join(stale)}"
+
+
+@pytest.mark.parametrize("spec", SUITES)
+def test_every_invariant_has_a_twin_that_breaks_it(spec: str) -> None:
+    assert SUITES[spec].unbroken() == []
+
+
+@pytest.mark.parametrize("spec", sorted(SUITES.keys() - {"membership", "striping"}))
+def test_every_check_of_a_model_belongs_to_a_theorem(spec: str) -> None:
+    """Except for types, and for the checks that a model takes only steps of the protocol."""
+    for bounded in SUITES[spec].models:
+        others = set(bounded.checks).difference(*(promise.checks for promise in results.promises(bounded)))
+        assert all(check.endswith(("TypeOK", "Steps", "Spec")) for check in others), bounded.name
+
+
+def test_every_twin_changes_exactly_one_line() -> None:
+    for twin in (*REGISTER.twins, *SUITES["tiering"].twins):
+        assert twin.replace != twin.find and "\n" not in twin.replace, twin.name
+
+
+def test_every_model_of_tiering_checks_every_invariant() -> None:
+    assert len({bounded.invariants for bounded in SUITES["tiering"].models}) == 1
+
+
+def test_every_model_of_the_register_checks_every_invariant() -> None:
+    promises = set(tla_source.read(SPECS / "tla", "RegisterPromises").definitions["Promises"].conjuncts)
+    for bounded in REGISTER.models:
+        if not bounded.name.startswith(("commute", "listed", "linear", "deep-linear", "progress", "steps")):
+            assert promises | {"TypeOK"} <= set(bounded.invariants), bounded.name
+
+
+def test_the_models_of_commuting_events_check_just_that() -> None:
+    lemmas = {bounded.checks for bounded in REGISTER.models if bounded.name.startswith("commute")}
+    assert lemmas == {("EnabledWithout", "Commute")}
