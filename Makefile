@@ -1,4 +1,4 @@
-# What a newcomer types. Everything is installed into .venv; nothing needs root, Java or Docker.
+# What a newcomer types. Everything is installed into .venv; `make demo` and `make test` need no root, Java or Docker.
 SHELL := bash
 .ONESHELL:
 .SHELLFLAGS := -eu -o pipefail -c
@@ -8,9 +8,11 @@ PYTHON ?= python3
 BIN := .venv/bin
 JOBS ?= 2
 CLIENT ?= *
-TIERS := $(BIN)/python -m ci.tiers --jobs $(JOBS) $(if $(REPORTS),--reports $(REPORTS))
+SHARD ?= 1/1
+PYTEST = $(BIN)/pytest --numprocesses $(JOBS) --dist loadfile --no-loadscope-reorder --durations 10 \
+  $(if $(SAMPLE),--sample $(SAMPLE)) $(if $(REPORTS),--junitxml "$(REPORTS)/$@.xml")
 
-.PHONY: help setup demo test test-deep lint fuzz model mutants sim honest hunt weaken clients engines pyiceberg-suite volumes log-tier guest bench bench-peers containers image docs reference lock clean
+.PHONY: help setup demo test gate test-deep lint fuzz model mutants sim honest hunt weaken clients engines pyiceberg-suite volumes log-tier guest bench bench-peers containers image docs reference lock clean
 
 help:  ## list these targets
 	@grep -E '^[a-z-]+:.*##' Makefile | sed -E 's/:.*## /\t/' | expand -t 12
@@ -25,14 +27,17 @@ setup: .venv/.ready  ## make .venv with the pinned dependencies and the commands
 demo: .venv/.ready  ## break a three-node cluster on purpose and have TLC judge what happened
 	$(BIN)/tracegen demo
 
-test: .venv/.ready lint  ## run the quick tests: every package, with real parts; REPORTS=DIR keeps JUnit files
-	$(TIERS) quick
+test: .venv/.ready  ## test every package, with real parts; REPORTS=DIR keeps JUnit files
+	$(PYTEST) --suite test $(TEST_OPTIONS)
 
-test-deep: .venv/.ready  ## run the slower tests: containers, S3 clients, long simulations; MINUTES=40: what fits
-	$(TIERS) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(STOP_AFTER),--stop-after $(STOP_AFTER)) \
-	  containers clients deep simulations
+gate: lint  ## what a merge must pass: `make test`, models, simulations, mutants, clients, containers; needs root
+	$(MAKE) --no-print-directory test TEST_OPTIONS=--no-skips
+	$(PYTEST) --suite gate
 
-lint: .venv/.ready
+test-deep: .venv/.ready  ## every test at full size (hours; needs root); resumes where it was stopped; SHARD=2/8: a part
+	$(PYTEST) --suite deep --shard $(SHARD) --journal build/test-deep
+
+lint: .venv/.ready  ## check style and types
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
@@ -41,21 +46,8 @@ fuzz: .venv/.ready  ## feed each parser of untrusted input a million inputs, gui
 	$(BIN)/pip install --quiet --only-binary :all: "atheris>=3" || echo "atheris cannot be installed here; using random inputs"
 	nice -n 15 $(BIN)/python -m ci.fuzz
 
-model: .venv/.ready  ## check every bounded model and refute every broken twin (minutes)
-	$(BIN)/checker model --deep
-	$(BIN)/checker model --spec bucket
-	$(BIN)/checker model --spec quota
-	$(BIN)/checker model --spec leases
-	$(BIN)/checker model --deep --spec membership
-	$(BIN)/checker model --deep --spec striping
-	$(BIN)/checker model --spec access
-	$(BIN)/checker model --spec volume
-	$(BIN)/checker model --spec keyrotation
-	$(BIN)/checker model --spec catalog
-	$(BIN)/checker model --spec s3
-	$(BIN)/checker model --spec retention
-	$(BIN)/checker model --spec outbox
-	$(BIN)/checker model --deep --spec tiering
+model: .venv/.ready  ## check every bounded model, the long ones too, and refute every broken twin (an hour or more)
+	$(BIN)/pytest --numprocesses $(JOBS) -vv integration/test_specs.py
 
 mutants: .venv/.ready  ## show that the checker catches every deliberate bug, and never the honest node
 	$(BIN)/tracegen mutants --seeds 1..50

@@ -2,25 +2,25 @@
 
 import itertools
 import random
-from collections.abc import Iterator
+from collections.abc import Callable
 from typing import Any
 
 import pytest
 
-from integration.cluster import running
-from integration.s3_cluster import S3Nodes, cluster
+from integration.s3_cluster import S3Nodes
 
 SHAPES = {"one": (1, ()), "one-tornado": (1, ("--no-direct-path",)), "three": (3, ())}
 LARGE = random.Random(1).randbytes(9 * 1024 * 1024 + 17)
 
 
-# "three" takes the direct path too, so the quick tier has both paths and both sizes without "one".
-@pytest.fixture(scope="module", params=[pytest.param("one", marks=pytest.mark.deep), "one-tornado", "three"])
-def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[S3Nodes]:
+# "three" takes the direct path too, so the gate has both paths and both sizes without "one".
+@pytest.fixture(
+    scope="module",
+    params=[pytest.param("one", marks=pytest.mark.deep), pytest.param("one-tornado", marks=pytest.mark.gate), "three"],
+)
+def nodes(request: pytest.FixtureRequest, shared_cluster: Callable[..., S3Nodes]) -> S3Nodes:
     count, options = SHAPES[request.param]
-    with running(cluster(tmp_path_factory.mktemp(request.param), count, *options)) as started:
-        assert isinstance(started, S3Nodes)
-        yield started
+    return shared_cluster(count, *options)
 
 
 @pytest.fixture

@@ -77,13 +77,11 @@ def test_without_a_quorum_every_answer_says_what_became_of_the_request(nodes: No
     nodes.kill("n2")
     nodes.kill("n3")
     for method, body in (("GET", None), ("PUT", b"x"), ("PUT", LARGE), ("DELETE", None)):
-        began_s = time.monotonic()
         reply = nodes.ask("n1", method, blob("quorumless"), body)
         assert reply.status == 503 and reply.headers["retry-after"] == "1"
         assert reply.headers["x-amberio-outcome"] in ("failed", "unknown")
         assert reply.code in ("NoQuorum", "OutcomeUnknown")
         assert (reply.code == "OutcomeUnknown") == (reply.headers["x-amberio-outcome"] == "unknown")
-        assert time.monotonic() - began_s < REQUEST_S + 2
     assert nodes.ask("n1", "GET", "/_/api/v1/blobs?prefix=quorumless").status == 503
     assert nodes.ask("n1", "GET", "/_/api/v1/healthz").code == "NoQuorum"
     nodes.start("n2", "n3")

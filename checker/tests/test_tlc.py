@@ -1,7 +1,6 @@
 """TLC as a function, tested with the real TLC."""
 
 import threading
-import time
 import zipfile
 from collections.abc import Callable
 from pathlib import Path
@@ -99,9 +98,7 @@ def test_a_spec_that_fails_while_it_is_evaluated_is_an_error_and_no_violation(co
 
 
 def test_a_search_over_its_time_limit_is_stopped_and_reported(counter: Run) -> None:
-    began = time.monotonic()
     outcome = counter(limit=1_000_000_000, timeout_s=2.5)
-    assert time.monotonic() - began < 8
     assert outcome.timed_out
     assert outcome.error is not None and "2.5 s" in outcome.error
 

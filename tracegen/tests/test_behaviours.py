@@ -29,7 +29,7 @@ def test_the_behaviours_take_every_step_that_the_spec_has(behaviours: list[list[
     }
 
 
-@pytest.mark.simulations
+@pytest.mark.deep
 @pytest.mark.parametrize(
     "mutant",
     [

@@ -112,7 +112,7 @@ ONLY_HERE = [name for name in catalogue.names() if catalogue.find(name).caught_b
 
 
 @pytest.mark.parametrize(
-    "mutant", [*QUICK, *(pytest.param(name, marks=pytest.mark.simulations) for name in ONLY_HERE if name not in QUICK)]
+    "mutant", [*QUICK, *(pytest.param(name, marks=pytest.mark.sampled(1)) for name in ONLY_HERE if name not in QUICK)]
 )
 def test_a_storage_that_syncs_or_mends_wrongly_is_found_out(mutant: str) -> None:
     if mutant.startswith(("mend-", "damaged-archive-")):

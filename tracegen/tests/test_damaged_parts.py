@@ -7,7 +7,7 @@ import pytest
 from tracegen import scenario as scenarios
 from tracegen.swarm.trial import try_seed
 
-pytestmark = pytest.mark.simulations
+pytestmark = pytest.mark.deep
 
 SEEDS = range(1, 4)
 BAD_SECTORS = "bad-sectors"

@@ -75,10 +75,3 @@ def test_a_node_that_learns_of_a_disk_error_after_the_repair_is_not_accused(tmp_
     scenario = scenarios.find("glitches-in-writes")
     errors = FaultSpec(nemesis="disk_error", target="n1", at_s=1.0, for_s=0.1, times=28, every_s=1.0)
     assert try_seed(1, (), tmp_path, scenario=replace(scenario, faults=(*scenario.faults, errors))).found == ()
-
-
-@pytest.mark.simulations
-@pytest.mark.parametrize("name", [name for name in scenarios.names() if name.startswith("glitches-")])
-def test_the_honest_server_bears_them(name: str, tmp_path: Path) -> None:
-    outcome = try_seed(1, (), tmp_path, scenario=scenarios.find(name))
-    assert (outcome.found, outcome.is_adequate) == ((), True)

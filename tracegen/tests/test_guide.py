@@ -28,7 +28,7 @@ from tracegen.systems.amberio.watch.findings import look
 from tracegen.systems.amberio.watch.reached import reached, reached_in
 from tracegen.writing import to_toml
 
-pytestmark = pytest.mark.simulations
+pytestmark = pytest.mark.deep
 
 SEEDS = st.integers(1, 5000)
 

@@ -4,9 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.swarm.hunt import hunt, hunt_all
-
-pytestmark = pytest.mark.simulations
+from tracegen.mutants import catalogue
+from tracegen.swarm.hunt import hunt, hunt_all, shipped
 
 SEEDS = range(1, 11)
 
@@ -15,6 +14,7 @@ BY_HISTORY = ("list-skips-unsettled", "etag-of-previous", "retry-new-write-id")
 BY_RUN = ("range-off-by-one", "part-not-fsynced", "parts-of-one")
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize(
     ("name", "side"),
     [
@@ -31,6 +31,16 @@ def test_a_mutant_is_found_within_a_few_seeds_by_the_side_that_can_see_it(name: 
     assert (Path(found.run) / "history.ndjson").is_file()
 
 
+@pytest.mark.deep
+@pytest.mark.parametrize(
+    "name", [name for name in catalogue.seen_by("trace", "history", "run") if not catalogue.find(name).shown_by]
+)
+def test_a_mutant_that_names_no_scenario_is_found(name: str, tmp_path: Path) -> None:
+    found = hunt(name, range(1, 201), tmp_path, shipped())
+    assert found.seed is not None, found
+
+
+@pytest.mark.deep
 def test_a_hunt_comes_to_the_same_in_another_process(tmp_path: Path) -> None:
     name = "promise-lower"
     here = hunt(name, SEEDS, tmp_path / "here")

@@ -25,7 +25,7 @@ def test_each_incident_has_a_mutant_that_fits_the_source() -> None:
     assert {file.stem for file in MUTANTS if catalogue.changes_of([str(file)])} == usual_seeds().keys()
 
 
-@pytest.mark.simulations
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda file: file.stem)
 def test_an_incident_catches_its_mutant(mutant: Path) -> None:
     ended = CliRunner().invoke(app, ["incidents", mutant.stem, f"--mutant={mutant}"])

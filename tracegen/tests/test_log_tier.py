@@ -29,7 +29,7 @@ def test_engine_and_log_recover_from_a_crash_after_any_write() -> None:
     assert found == [] and states > 500
 
 
-@pytest.mark.simulations
+@pytest.mark.deep
 def test_a_run_is_the_same_each_time_and_tlc_accepts_it(tmp_path: Path) -> None:
     one, other = (RunPlaces(tmp_path / name) for name in ("one", "other"))
     outcome = simulate(5, one)
@@ -39,7 +39,7 @@ def test_a_run_is_the_same_each_time_and_tlc_accepts_it(tmp_path: Path) -> None:
     assert (outcome.found, verdict.status, verdict.never_taken) == ([], "accepted", []), verdict
 
 
-@pytest.mark.simulations
+@pytest.mark.deep
 def test_tlc_refuses_the_trace_of_a_shipper_that_ignores_the_fence(tmp_path: Path) -> None:
     arguments = ["log-tier", "--mutant=no-term", f"--runs={tmp_path}"]
     assert CliRunner().invoke(app, arguments).exit_code == 0
@@ -47,7 +47,7 @@ def test_tlc_refuses_the_trace_of_a_shipper_that_ignores_the_fence(tmp_path: Pat
     assert ".term <= t" in verify(kept, Options(jvms=1)).refused[0].text
 
 
-@pytest.mark.simulations
+@pytest.mark.deep
 @pytest.mark.parametrize(("mutants", "status"), [([], "accepted"), (["no-undo"], "refused")])
 def test_tlc_judges_the_recoveries_of_the_pager(tmp_path: Path, mutants: list[str], status: str) -> None:
     (tmp_path / "recovery.ndjson").write_bytes(call_with([MUTANTS[name] for name in mutants], trace_recoveries, 2))
@@ -55,7 +55,8 @@ def test_tlc_judges_the_recoveries_of_the_pager(tmp_path: Path, mutants: list[st
     assert verdict.status == status and (mutants or not verdict.never_taken), verdict
 
 
-@pytest.mark.simulations
-def test_many_runs_show_nothing(tmp_path: Path) -> None:
-    ended = CliRunner().invoke(app, ["log-tier", "--seeds=1..20", f"--runs={tmp_path}"])
+@pytest.mark.sampled(1)
+@pytest.mark.parametrize("name", MUTANTS)
+def test_a_mutant_is_caught(name: str, tmp_path: Path) -> None:
+    ended = CliRunner().invoke(app, ["log-tier", "--seeds=1..200", f"--mutant={name}", f"--runs={tmp_path}"])
     assert ended.exit_code == 0, ended.output

@@ -27,12 +27,6 @@ def test_the_swarm_draws_every_kind_of_change_and_clusters_of_sixteen() -> None:
     assert words >= {"add", "remove", "replace", "dead", "weight", "factor", "pause", "n16"}
 
 
-@pytest.mark.simulations
-@pytest.mark.parametrize("seed", [*draw_changes.SEEDS[:8], *draw_changes.BRIEF_SEEDS[:8]])
-def test_drawn_changes_lose_nothing(seed: int, tmp_path: Path) -> None:
-    assert try_seed(seed, (), tmp_path).found == ()
-
-
 @pytest.mark.parametrize(
     "backend", [pytest.param("process", marks=pytest.mark.deep), pytest.param("docker", marks=pytest.mark.containers)]
 )

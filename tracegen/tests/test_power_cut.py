@@ -14,7 +14,7 @@ from tracegen.errors import HarnessError
 from tracegen.places import RunPlaces
 from tracegen.report import RunReport
 
-pytestmark = pytest.mark.simulations
+pytestmark = pytest.mark.deep
 
 
 @pytest.fixture(autouse=True)

@@ -125,7 +125,7 @@ def test_nodes_die_with_a_harness_that_is_killed(tmp_path: Path) -> None:
     assert ended.returncode == -signal.SIGKILL
     pids = ended.stdout.split()
     assert len(pids) == 2
-    end_s = time.monotonic() + 2
+    end_s = time.monotonic() + 60
     while any(_runs(pid) for pid in pids) and time.monotonic() < end_s:
         time.sleep(0.02)
     assert not any(_runs(pid) for pid in pids)

@@ -1,4 +1,4 @@
-"""Some mutants matter only in a scenario of their own kind: it shows them, and does not accuse the honest server."""
+"""Some mutants matter only in a scenario of their own kind, and it shows them. The gate draws from each area."""
 
 from pathlib import Path
 from typing import Final
@@ -9,8 +9,6 @@ from tracegen import scenario as scenarios
 from tracegen.mutants import catalogue
 from tracegen.swarm.trial import try_seed
 
-pytestmark = pytest.mark.simulations
-
 SHOWN_BY: Final = {name: scenario for name in catalogue.names() if (scenario := catalogue.find(name).shown_by)}
 SEEDS: Final = range(1, 17)
 """A kill between two steps depends on chance."""
@@ -18,14 +16,12 @@ STRIPE_SEEDS: Final = range(1, 9)
 """Mutants of stripes must show sooner, and in a run that gets to its end."""
 
 
-@pytest.mark.parametrize("name", sorted({*SHOWN_BY.values(), "members-at-random", "members-dead-for-good"}))
-def test_the_honest_server_is_not_accused(name: str, tmp_path: Path) -> None:
-    scenario = scenarios.find(name)
-    for seed in {1, scenario.seed}:
-        assert try_seed(seed, (), tmp_path, scenario=scenario).found == ()
+def area(mutant: str) -> str:
+    """The package that a mutant changes first, such as impl/node/archiving."""
+    return "/".join(Path(catalogue.find(mutant).files[0]).parent.parts[:3])
 
 
-@pytest.mark.parametrize("mutant", SHOWN_BY)
+@pytest.mark.parametrize("mutant", [pytest.param(name, marks=pytest.mark.sampled(1, area(name))) for name in SHOWN_BY])
 def test_a_mutant_is_found_where_it_matters(mutant: str, tmp_path: Path) -> None:
     scenario = scenarios.find(SHOWN_BY[mutant])
     is_of_stripes = mutant.startswith("stripe-")

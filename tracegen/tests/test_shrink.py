@@ -23,7 +23,7 @@ from tracegen.shrink.recorded import recorded, report_of
 from tracegen.shrink.shrinking import shrink, write
 from tracegen.systems.amberio.watch.findings import look
 
-pytestmark = pytest.mark.simulations
+pytestmark = pytest.mark.deep
 
 MIX = {"put": 40.0, "get": 30.0, "delete": 8.0, "put_replay": 15.0, "put_if_match": 8.0, "get_range": 4.0, "list": 2.0}
 SCENARIO = Scenario(

@@ -10,7 +10,7 @@ from tracegen.backend.sim.node import SimNode
 from tracegen.places import RunPlaces
 
 
-@pytest.mark.simulations
+@pytest.mark.deep
 def test_nodes_not_informed_that_their_disks_are_new_ask_each_other_and_serve(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -219,7 +219,7 @@ def test_the_last_look_at_the_archive_finds_what_a_mutant_did(mutant: str, found
     assert any(found in problem for problem in report.problems), report.problems
 
 
-@pytest.mark.simulations
+@pytest.mark.deep
 @pytest.mark.parametrize("mutant", ["confirm-before-shipped", "evict-unsettled", "collect-unsettled-tombstone"])
 def test_the_traces_show_what_a_mutant_did_with_the_archive(mutant: str, tmp_path: Path) -> None:
     scenario = scenarios.find(f"mutant-{mutant}")

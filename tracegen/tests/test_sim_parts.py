@@ -10,7 +10,7 @@ from tracegen.backend.sim.cluster import SimCluster
 from tracegen.places import RunPlaces
 from tracegen.swarm.trial import Outcome, try_seed
 
-pytestmark = pytest.mark.simulations
+pytestmark = pytest.mark.deep
 
 SCENARIO = scenarios.find("parts-collected")
 SEEDS = range(1, 6)

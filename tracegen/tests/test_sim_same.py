@@ -49,7 +49,7 @@ def digests_of_another(first: int, last: int, room: Path, hash_seed: str) -> lis
 
 
 @pytest.mark.parametrize(
-    ("first", "last"), [*QUICK, *(pytest.param(*seeds, marks=pytest.mark.simulations) for seeds in DEEP)]
+    ("first", "last"), [*QUICK, *(pytest.param(*seeds, marks=pytest.mark.deep) for seeds in DEEP)]
 )
 def test_a_seed_makes_the_same_run_again(first: int, last: int, tmp_path: Path, is_small: bool) -> None:
     last = first if is_small else last

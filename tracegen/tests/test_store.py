@@ -32,7 +32,7 @@ def test_many_runs_with_every_kind_of_fault_show_nothing() -> None:
     assert (outcomes[-1].found, [fault for fault in FAULTS if not counts[fault]]) == ([], [])
 
 
-@pytest.mark.simulations
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("mutant", CAUGHT)
 def test_a_mutant_of_the_storage_is_caught(mutant: str) -> None:
     ended = CliRunner().invoke(app, ["store", "--seeds=1..100", f"--mutant={mutant}"])

@@ -19,13 +19,6 @@ def test_every_mutant_of_stripes_has_its_scenario() -> None:
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize("name", SCENARIOS)
-def test_the_honest_server_passes(name: str, tmp_path: Path) -> None:
-    outcome = try_seed(1, (), tmp_path, scenario=scenarios.find(name))
-    assert (outcome.found, outcome.is_adequate) == ((), True)
-
-
-@pytest.mark.deep
 @pytest.mark.parametrize(
     ("mutant", "guard"),
     [

@@ -35,7 +35,7 @@ def test_honest_seeds_have_no_finding_and_leave_nothing_behind(tmp_path: Path, i
     assert not (tmp_path / "sim").exists()
 
 
-@pytest.mark.simulations
+@pytest.mark.deep
 def test_a_mutant_that_some_seed_shows_is_a_success_and_its_runs_are_kept_whole(tmp_path: Path) -> None:
     keep = tmp_path / "sim"
     arguments = ("--seeds", "1..4", "--jobs", "1", "--tlc-every", "0", "--mutant", "quorum-of-one", "--keep", str(keep))
@@ -98,7 +98,7 @@ def test_a_run_on_which_the_checker_comes_to_no_verdict_is_not_accepted(
     assert "1 without a verdict" in text
 
 
-@pytest.mark.simulations
+@pytest.mark.deep
 def test_two_processes_find_what_one_finds(tmp_path: Path) -> None:
     def facts(jobs: int) -> list[tuple[int, int, int, dict[str, int]]]:
         outcomes = try_seeds(range(1, 25), (), tmp_path / str(jobs), jobs)
@@ -107,7 +107,7 @@ def test_two_processes_find_what_one_finds(tmp_path: Path) -> None:
     assert facts(2) == facts(1)
 
 
-@pytest.mark.simulations
+@pytest.mark.deep
 def test_a_run_that_is_wanted_is_kept_although_nothing_is_wrong_with_it(tmp_path: Path) -> None:
     kept = [one for one in try_seeds(range(1, 11), (), tmp_path, 1, want_every=5) if one.kept]
     assert 1 <= len(kept) <= 2
@@ -154,7 +154,7 @@ def test_json_is_all_that_is_printed_on_standard_output(tmp_path: Path, monkeypa
     assert "Evict" in report["reached"]["never"], "a swarm that never evicted says so"
 
 
-@pytest.mark.simulations
+@pytest.mark.deep
 def test_the_processes_of_a_swarm_end_with_it_however_it_ends(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "tracegen", "sim", "--seeds", "1..9999", "--jobs", "2", "--keep", str(tmp_path)]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, start_new_session=True) as sim:

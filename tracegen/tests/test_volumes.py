@@ -33,3 +33,10 @@ def test_tlc_refuses_the_trace_of_a_flush_that_does_nothing(tmp_path: Path) -> N
     (kept,) = tmp_path.iterdir()
     verdict = verify(kept, Options(jvms=1))
     assert verdict.history and "request[r].needs <= n" in verdict.refused[0].text
+
+
+@pytest.mark.sampled(1)
+@pytest.mark.parametrize("name", MUTANTS)
+def test_a_mutant_is_caught(name: str, tmp_path: Path) -> None:
+    ended = CliRunner().invoke(app, ["volumes", "--seeds=1..100", f"--mutant={name}", f"--runs={tmp_path}"])
+    assert ended.exit_code == 0, ended.output

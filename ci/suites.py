@@ -1,0 +1,209 @@
+"""The pytest plug-in that divides the tests into three suites. The Makefile has a target for each.
+
+    --suite test   the tests without any of the marks below
+    --suite gate   what a merge needs beyond that: `gate`, `containers` and `clients`, and a sample of `sampled`
+    --suite deep   every test, at its full size
+
+The mark `deep` keeps a test out of the first two. Without --suite, pytest runs all tests in the files or with the marks
+that it is given, or else the suite `test`.
+
+No test is repeated, and none is left out for lack of time. In `gate` and `deep`, a skipped test counts as failed.
+"""
+
+import hashlib
+import os
+import re
+import subprocess
+from collections import defaultdict
+from collections.abc import Generator, Iterable
+from pathlib import Path
+from typing import Final
+
+import pytest
+from hypothesis import settings
+
+MARKS: Final = {
+    "gate": "too slow for `make test`, or needs root or a program that pip does not install",
+    "containers": "in the gate; needs a Docker engine",
+    "clients": "in the gate; runs third-party clients",
+    "sampled": "sampled(count, group): the gate draws `count` of the test's cases in each group",
+    "deep": "only in `make test-deep`",
+}
+EXAMPLES_DIVISOR: Final = 5
+EXAMPLES_MIN: Final = 5
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    group = parser.getgroup("suites")
+    group.addoption("--suite", choices=("test", "gate", "deep"), help="which suite to run (see ci/suites.py)")
+    group.addoption("--no-skips", action="store_true", help="a skipped test fails, as in the suites gate and deep")
+    group.addoption("--sample", metavar="SEED", help="what samples are drawn from; default: the commit's hash")
+    group.addoption("--shard", metavar="K/N", default="1/1", help="run only the Kth of N disjoint parts")
+    group.addoption("--journal", metavar="DIR", type=Path, help="record results here, and resume from them")
+
+
+@pytest.hookimpl(tryfirst=True)  # before Hypothesis reads its seed
+def pytest_configure(config: pytest.Config) -> None:
+    for mark, meaning in MARKS.items():
+        config.addinivalue_line("markers", f"{mark}: {meaning}")
+    option = config.option
+    if not (option.suite or option.markexpr or option.file_or_dir):
+        option.suite = "test"
+    option.sample = option.sample or _git(config, "rev-parse", "--short=12", "HEAD").strip() or "0"
+    if option.suite and option.hypothesis_seed is None:
+        option.hypothesis_seed = option.sample
+    if option.suite == "test":
+        os.environ["AMBERIO_INSTALL"] = "no"  # see ci/debian-packages
+    shard, shards = _shard(config)
+    if option.journal:
+        name = f"{_sources(config)}-{option.suite}-{shard}-of-{shards}.txt"
+        config.pluginmanager.register(Journal(option.journal / name, is_worker=hasattr(config, "workerinput")))
+
+
+@pytest.fixture(scope="session")
+def is_small(pytestconfig: pytest.Config) -> bool:
+    """True in the suites `test` and `gate`, where a test should do the least that still shows what it states."""
+    return _is_small(pytestconfig)
+
+
+@pytest.hookimpl(tryfirst=True)  # before -k and -m, so that they do not change the sample
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Function]) -> None:
+    suite, (shard, shards) = config.option.suite, _shard(config)
+    chosen = {item for item in items if suite in (None, "deep", _first_suite(item))}
+    if suite == "gate":
+        chosen -= _not_drawn(chosen, config.option.sample)
+    _keep(config, items, {item for item in chosen if _hash(_unit(item)) % shards == shard - 1})
+    for test in {item.function for item in items} if _is_small(config) else ():
+        # A profile cannot override a test's own number of examples, and there is no public way to do so.
+        if full := getattr(test, "_hypothesis_internal_use_settings", None):
+            examples = max(full.max_examples // EXAMPLES_DIVISOR, min(full.max_examples, EXAMPLES_MIN))
+            test._hypothesis_internal_use_settings = settings(full, max_examples=examples)
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    report = yield
+    _refuse_skip(item.config, report)
+    return report
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_make_collect_report(
+    collector: pytest.Collector,
+) -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
+    report = yield
+    _refuse_skip(collector.config, report)
+    return report
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    suite, seed = config.option.suite, config.option.sample
+    if suite:
+        terminalreporter.write_line(f"Samples and examples were drawn from {seed}; SAMPLE={seed} draws them again.")
+    if suite == "gate":
+        drawn = defaultdict(list)
+        for report in (*terminalreporter.getreports("passed"), *terminalreporter.getreports("failed")):
+            if "sampled" in report.keywords:
+                test, _, case = report.nodeid.removesuffix("]").partition("[")
+                drawn[test].append(case)
+        for test, cases in sorted(drawn.items()):
+            terminalreporter.write_line(f"  {test}: {', '.join(sorted(cases))}")
+
+
+class Journal:
+    """Makes a run resumable: a test with a recorded result is not run again, and a recorded failure fails the run."""
+
+    def __init__(self, path: Path, *, is_worker: bool) -> None:
+        self._path = path
+        self._is_worker = is_worker
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.touch()
+        rows = [line.partition(" ") for line in path.read_text(encoding="utf-8").splitlines()]
+        self._failed = {test for outcome, _, test in rows if outcome == "failed"}
+        self._passed = {test for outcome, _, test in rows if outcome == "ended"} - self._failed
+
+    def pytest_collection_modifyitems(self, config: pytest.Config, items: list[pytest.Function]) -> None:
+        recorded = self._passed | self._failed
+        _keep(config, items, {item for item in items if item.nodeid not in recorded})
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        if not self._is_worker and (report.failed or report.when == "teardown"):
+            with self._path.open("a", encoding="utf-8") as file:
+                print("failed" if report.failed else "ended", report.nodeid, file=file)
+
+    def pytest_sessionfinish(self, session: pytest.Session) -> None:
+        if session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and (self._passed or self._failed):
+            session.exitstatus = pytest.ExitCode.OK
+        if session.exitstatus == pytest.ExitCode.OK and self._failed:
+            session.exitstatus = pytest.ExitCode.TESTS_FAILED
+
+    def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
+        if self._passed or self._failed:
+            counts = f"{len(self._passed)} tests had passed, and {len(self._failed)} had failed"
+            terminalreporter.write_line(f"Resumed: {counts}. To start over, delete {self._path}")
+        for test in sorted(self._failed):
+            terminalreporter.write_line(f"FAILED earlier: {test}", red=True)
+
+
+def _is_small(config: pytest.Config) -> bool:
+    return config.option.suite in ("test", "gate")
+
+
+def _first_suite(item: pytest.Item) -> str:
+    marks = {mark.name for mark in item.iter_markers()} & MARKS.keys()
+    return "deep" if "deep" in marks else "gate" if marks else "test"
+
+
+def _not_drawn(items: Iterable[pytest.Function], seed: str) -> set[pytest.Function]:
+    groups = defaultdict(list)
+    for item in sorted(items, key=lambda item: _hash(f"{seed} {item.nodeid}")):
+        if mark := item.get_closest_marker("sampled"):
+            groups[item.function, *mark.args].append(item)
+    return {item for (_, count, *_), cases in groups.items() for item in cases[count:]}
+
+
+def _unit(item: pytest.Function) -> str:
+    """What stays together in one shard: a module, as its tests share clusters, except for its sampled cases."""
+    return item.nodeid if item.get_closest_marker("sampled") else item.nodeid.partition("::")[0]
+
+
+def _keep(config: pytest.Config, items: list[pytest.Function], chosen: set[pytest.Function]) -> None:
+    config.hook.pytest_deselected(items=[item for item in items if item not in chosen])
+    items[:] = [item for item in items if item in chosen]
+
+
+def _refuse_skip(config: pytest.Config, report: pytest.TestReport | pytest.CollectReport) -> None:
+    if report.skipped and (config.option.no_skips or config.option.suite in ("gate", "deep")):
+        reason = report.longrepr[2] if isinstance(report.longrepr, tuple) else report.longrepr
+        report.outcome = "failed"
+        report.longrepr = f"{reason}\nThis suite passes only if all of its tests run."
+        vars(report).pop("wasxfail", None)  # or pytest would not count the failure
+
+
+def _shard(config: pytest.Config) -> tuple[int, int]:
+    found = re.fullmatch(r"(\d+)/(\d+)", config.option.shard)
+    if not found or not 1 <= int(found[1]) <= int(found[2]):
+        raise pytest.UsageError(f"--shard {config.option.shard}: use K/N with K from 1 to N, such as 2/4")
+    return int(found[1]), int(found[2])
+
+
+def _sources(config: pytest.Config) -> str:
+    """A digest of the seed and of all files that Git does not ignore, so that no result outlives a change."""
+    names = _git(config, "ls-files", "-z", "--cached", "--others", "--exclude-standard")
+    if not names:
+        raise pytest.UsageError("--journal needs a Git checkout, to tell whether the sources have changed")
+    digest = hashlib.sha256(f"{config.option.sample} {names}".encode())
+    for path in filter(Path.is_file, map(config.rootpath.joinpath, names.split("\0"))):
+        digest.update(path.read_bytes())
+    return digest.hexdigest()[:12]
+
+
+def _git(config: pytest.Config, *arguments: str) -> str:
+    try:
+        return subprocess.run(["git", *arguments], cwd=config.rootpath, capture_output=True, text=True).stdout
+    except FileNotFoundError:
+        return ""
+
+
+def _hash(text: str) -> int:
+    return int.from_bytes(hashlib.sha256(text.encode()).digest())

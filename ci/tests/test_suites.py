@@ -1,0 +1,123 @@
+"""Each suite runs the tests that it should, and passes only if they all pass the first time."""
+
+import subprocess
+import sys
+from collections import Counter
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+pytestmark = pytest.mark.gate
+
+ROOT = Path(__file__).resolve().parents[2]
+HEAD = """
+import pytest
+from pathlib import Path
+from hypothesis import given, settings, strategies as st
+
+def note(word):
+    with open("ran", "a") as file:
+        print(word, file=file)
+"""
+MARKED = """
+@settings(max_examples=50)
+@given(st.integers())
+def test_property(number): note("example")
+
+def test_sized(is_small): note("small" if is_small else "full")
+
+@pytest.mark.clients
+def test_client(): note("client")
+
+@pytest.mark.clients
+@pytest.mark.deep
+def test_long_client(): note("long")
+"""
+SAMPLED = """
+CASES = [pytest.param(f"{area}{n}", marks=pytest.mark.sampled(2, area)) for area in "ab" for n in range(20)]
+
+@pytest.mark.parametrize("case", CASES)
+def test_case(case): note(case)
+"""
+INTERRUPTED = """
+def test_first():
+    note("first")
+    assert {} or Path("tried").exists()
+
+def test_second():
+    if not Path("tried").exists():
+        Path("tried").touch()
+        raise KeyboardInterrupt
+    note("second")
+"""
+Run = Callable[..., tuple[int, Counter[str], str]]
+
+
+@pytest.fixture
+def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Run:
+    """Runs pytest on a module in a new repository; returns the exit code, what the tests noted, and the output."""
+    subprocess.run(["git", "init", "--quiet", tmp_path], check=True)
+    (tmp_path / ".gitignore").write_text("*\n!test_it.py\n")
+    monkeypatch.setenv("PYTHONPATH", str(ROOT))
+
+    def run(tests: str, *options: str) -> tuple[int, Counter[str], str]:
+        (tmp_path / "test_it.py").write_text(HEAD + tests)
+        (tmp_path / "ran").write_text("")
+        command = [sys.executable, "-m", "pytest", "-p", "ci.suites", *options]
+        ended = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+        return ended.returncode, Counter((tmp_path / "ran").read_text().split()), ended.stdout + ended.stderr
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("options", "ran"),
+    [
+        ((), {"example": 10, "small": 1}),
+        (("--suite=gate",), {"client": 1}),
+        (("--suite=deep",), {"example": 50, "full": 1, "client": 1, "long": 1}),
+    ],
+)
+def test_a_suite_runs_its_tests_at_its_size(run: Run, options: tuple[str, ...], ran: dict[str, int]) -> None:
+    assert run(MARKED, *options)[:2] == (0, ran)
+
+
+def test_the_sample_has_every_group_depends_only_on_the_commit_and_is_printed(run: Run, tmp_path: Path) -> None:
+    git = ["git", "-C", str(tmp_path), "-c", "user.name=test", "-c", "user.email=test@example.com"]
+    subprocess.run([*git, "commit", "--quiet", "--allow-empty", "--message=first"], check=True)
+    commit = subprocess.check_output([*git, "rev-parse", "HEAD"], text=True)[:12]
+    _, drawn, output = run(SAMPLED, "--suite=gate", "-n1")
+    assert Counter(case[0] for case in drawn) == {"a": 2, "b": 2}
+    assert f"SAMPLE={commit}" in output and ", ".join(sorted(drawn)) in output
+    assert run(SAMPLED, "--suite=gate", f"--sample={commit}")[1] == drawn
+    assert run(SAMPLED, "--suite=gate", "--sample=1")[1] != run(SAMPLED, "--suite=gate", "--sample=2")[1]
+
+
+@pytest.mark.parametrize(
+    "tests",
+    [
+        "@pytest.mark.gate\ndef test_it(): pytest.skip('no engine')",
+        "@pytest.mark.gate\ndef test_it(): pytest.xfail('no engine')",
+        "pytest.skip('no engine', allow_module_level=True)",
+    ],
+    ids=["skip", "xfail", "module"],
+)
+def test_a_test_that_does_not_run_fails_the_gate(run: Run, tests: str) -> None:
+    code, _, output = run(tests, "--suite=gate")
+    assert code in (1, 2) and "no engine" in output
+
+
+def test_the_shards_run_each_test_once(run: Run) -> None:
+    first, second = (run(SAMPLED, "--suite=deep", f"--shard={shard}/2")[1] for shard in (1, 2))
+    assert first and second and list((first + second).values()) == [1] * 40
+    assert "use K/N" in run(SAMPLED, "--shard=3/2")[2]
+
+
+@pytest.mark.parametrize("passes", [True, False])
+def test_a_resumed_run_keeps_each_first_result_until_the_sources_change(run: Run, passes: bool) -> None:
+    tests, options = INTERRUPTED.format(passes), ("--suite=deep", "--journal=journal")
+    assert run(tests, *options)[:2] == (pytest.ExitCode.INTERRUPTED, {"first": 1})
+    assert run(tests, *options, "-n1")[:2] == (0 if passes else 1, {"second": 1})
+    assert run(tests, *options)[:2] == (0 if passes else 1, {})
+    assert run(tests + "# changed", *options)[:2] == (0, {"first": 1, "second": 1})
