@@ -23,6 +23,7 @@ markdown_extensions:
   - toc: {permalink: true}
 nav:
   - Home: index.md
+  - Status: status.md
   - Tutorial: tutorial.md
   - Verify your own Raft: consensus.md
   - How-to:
@@ -60,6 +61,7 @@ nav:
       - Test any S3 store: certificate.md
       - Test any block device: block-devices.md
       - Test your own system: systems.md
+      - Check a history: histories.md
       - Write traces: emitters.md
       - Gate merges: gating.md
       - Contribute: contributing.md

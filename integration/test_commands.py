@@ -41,11 +41,9 @@ OVERVIEW = "".join(
 )
 QUICK = ("tracegen list", "python -m impl.server --help")
 ELSEWHERE = {
-    "make setup": ".ci/run",
     "make test": ".ci/run",
-    "make test-deep": ".ci/run",
     "make image": "tracegen/tests/test_docker_run.py",
-    "python -m impl.server quickstart": "integration/test_quickstart.py",
+    "amberio quickstart": "integration/test_quickstart.py",
     "python -m impl.server start": "integration/cluster.py",
     "python -m impl.server join": "integration/test_joining.py",
     "python -m impl.server drain": "integration/test_liveness.py",
