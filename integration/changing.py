@@ -32,7 +32,9 @@ class Changing(Administered):
 
     def address(self, node: str) -> str:
         """Where a node listens, or will."""
-        return f"127.0.0.1:{self.ports.setdefault(node, free_ports(1)[0])}"
+        if node not in self.ports:
+            (self.ports[node],) = free_ports(1)
+        return f"127.0.0.1:{self.ports[node]}"
 
     def settle(self, at: str = "n1") -> None:
         """Wait until all slots have moved."""

@@ -2,11 +2,13 @@
 
 import asyncio
 import ctypes
+import errno
 import os
 import random
 import signal
 import socket
 import sys
+from collections import deque
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import IO, Final
@@ -16,8 +18,10 @@ from tracegen.errors import HarnessError
 
 PACKAGES: Final = str(Path(__file__).resolve().parents[2])  # where impl is, independent of the working directory
 PORTS_BELOW_EPHEMERAL: Final = 12_000
+RESERVED_PORTS_MAX: Final = 256
 _PR_SET_PDEATHSIG: Final = 1
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
+_reservations: Final[deque[int]] = deque()  # file descriptors, oldest first
 
 
 async def spawn(
@@ -61,6 +65,8 @@ def free_ports(count: int) -> list[int]:
     """Finds free ports below the kernel's range for outgoing connections.
 
     A killed node must find its port free when it restarts; an ephemeral port could have been taken by a connection.
+    On Linux, the last RESERVED_PORTS_MAX ports returned are not returned again, to any process, while this one lives.
+    Raises HarnessError if too few are free.
     """
     try:
         first_ephemeral = int(Path("/proc/sys/net/ipv4/ip_local_port_range").read_text().split()[0])
@@ -70,7 +76,7 @@ def free_ports(count: int) -> list[int]:
     candidates = list(range(low, max(first_ephemeral, low + 1000)))
     random.SystemRandom().shuffle(candidates)
     found: list[int] = []
-    for port in candidates:
+    for port in filter(_reserve, candidates):
         with socket.socket() as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             try:
@@ -81,3 +87,18 @@ def free_ports(count: int) -> list[int]:
         if len(found) == count:
             return found
     raise HarnessError(f"there are not {count} free ports on {HOST}; end what holds ports {low} and above")
+
+
+def _reserve(port: int) -> bool:
+    """Hold an abstract Unix socket named after the port; False if one exists. The kernel frees it when we end."""
+    if sys.platform != "linux":
+        return True
+    with socket.socket(socket.AF_UNIX) as reservation:
+        try:
+            reservation.bind(f"\0tracegen-port-{port}")
+        except OSError as error:
+            return error.errno != errno.EADDRINUSE  # a sandbox may forbid such sockets
+        _reservations.append(reservation.detach())
+    if len(_reservations) > RESERVED_PORTS_MAX:
+        os.close(_reservations.popleft())
+    return True
