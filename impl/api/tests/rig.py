@@ -20,14 +20,14 @@ from impl.api.metrics import HttpMetrics, ProcessMetrics, metrics_route
 from impl.api.native import HEALTH, NativeApi
 from impl.api.tests.double import NodeDouble
 from impl.doors import RealClock
+from impl.tests.waiting import WAIT_S, LoopClock, run_in_idle_time
 
-WAIT_S = 10.0
 both_ways = pytest.mark.parametrize("way", ["direct", "tornado"])
 """Tests each request on the direct path and through Tornado, which behave alike."""
 
 
-class TestClock:
-    """Real time plus an offset set by the test. `sleep` is real but short, so that sweeps are frequent."""
+class TestClock(LoopClock):
+    """The loop's time plus an offset set by the test. `sleep` is real but short, so that sweeps are frequent."""
 
     __test__ = False
 
@@ -38,7 +38,7 @@ class TestClock:
         return int((time.time() + self.ahead_s) * 1000)
 
     def monotonic_s(self) -> float:
-        return time.monotonic() + self.ahead_s
+        return super().monotonic_s() + self.ahead_s
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(min(seconds, 0.01))
@@ -117,15 +117,6 @@ class Rig:
         """The server's side of the open connections."""
         return [each for each in self.edge.connections if isinstance(each, Connection)]
 
-    async def until(self, condition: Callable[[], bool]) -> None:
-        """Wait until the condition holds."""
-
-        async def poll() -> None:
-            while not condition():  # noqa: ASYNC110 - what is waited for has no event
-                await asyncio.sleep(0.002)
-
-        await asyncio.wait_for(poll(), WAIT_S)
-
 
 @asynccontextmanager
 async def serving(
@@ -175,7 +166,7 @@ def run(way: str, story: Story, limits: HttpLimits | None = None, upgrades: dict
         async with serving(way, limits, upgrades) as rig, rig.client() as client:
             await story(rig, client)
 
-    asyncio.run(main())
+    run_in_idle_time(main())
 
 
 def refusal(reply: Reply) -> tuple[int, str]:

@@ -16,6 +16,7 @@ from impl.api.http import accepting
 from impl.api.http.limits import HttpLimits
 from impl.api.native import HEALTH
 from impl.api.tests.rig import Client, Rig, request_bytes, serving
+from impl.tests.waiting import until
 
 CROWD = 200
 LOOPS = {"asyncio": asyncio.new_event_loop, "uvloop": uvloop.new_event_loop}
@@ -71,7 +72,7 @@ def test_a_crowd_is_accepted_in_a_few_turns_of_the_event_loop(run: Run) -> None:
 def test_clients_that_do_not_begin_their_handshake_make_room_for_others(run: Run) -> None:
     async def story(rig: Rig) -> None:
         async with rig.client() as first, rig.client() as second:
-            await rig.until(lambda: len(rig.edge.connections) == 2)
+            await until(lambda: len(rig.edge.connections) == 2)
             async with rig.client() as third:
                 assert await first.ends() == b""
                 async with rig.client(tls=THEIRS) as speaking:
@@ -86,7 +87,7 @@ def test_clients_that_do_not_begin_their_handshake_make_room_for_others(run: Run
 def test_an_address_is_limited_before_its_handshakes(run: Run) -> None:
     async def story(rig: Rig) -> None:
         async with rig.client(tls=THEIRS) as other, rig.client("127.0.0.2") as first, rig.client("127.0.0.2"):
-            await rig.until(lambda: len(rig.edge.connections) == 3)
+            await until(lambda: len(rig.edge.connections) == 3)
             async with rig.client("127.0.0.2"):
                 assert await first.ends() == b""
                 assert (await other.request("GET", HEALTH)).status == 200
@@ -98,7 +99,7 @@ def test_a_handshake_has_a_time_limit(run: Run) -> None:
     async def story(rig: Rig) -> None:
         async with rig.client() as silent:
             assert await silent.ends() == b""
-            assert not rig.edge.connections
+            await until(lambda: not rig.edge.connections)
 
     run(story, HttpLimits(header_s=0.05), OURS)
 
@@ -106,10 +107,10 @@ def test_a_handshake_has_a_time_limit(run: Run) -> None:
 def test_a_handshake_that_fails_counts_no_longer(run: Run) -> None:
     async def story(rig: Rig) -> None:
         async with rig.client() as client:
-            await rig.until(lambda: len(rig.edge.connections) == 1)
+            await until(lambda: len(rig.edge.connections) == 1)
             client.send(request_bytes("GET", HEALTH))
             assert b"HTTP" not in await client.ends()
-            await rig.until(lambda: not rig.edge.connections)
+            await until(lambda: not rig.edge.connections)
 
     run(story, HttpLimits(), OURS)
 
@@ -123,7 +124,7 @@ def test_the_port_serves_again_after_the_files_were_used_up(run: Run, monkeypatc
             early.setblocking(False)
             with no_more_files():
                 await asyncio.get_running_loop().sock_connect(early, ("127.0.0.1", rig.listener.port))
-                await rig.until(lambda: any(call.args == ("cannot accept connections",) for call in log.calls))
+                await until(lambda: any(call.args == ("cannot accept connections",) for call in log.calls))
             client = Client(*await asyncio.open_connection(sock=early, ssl=THEIRS, server_hostname=""))
             assert (await client.request("GET", HEALTH)).status == 200
             await client.close()
@@ -147,8 +148,8 @@ def no_more_files() -> Iterator[None]:
 def test_a_node_that_stops_does_not_wait_for_handshakes(run: Run) -> None:
     async def story(rig: Rig) -> None:
         async with rig.client() as client:
-            await rig.until(lambda: len(rig.edge.connections) == 1)
-            assert await rig.listener.drain(5.0) == 0
+            await until(lambda: len(rig.edge.connections) == 1)
+            assert await rig.listener.drain(10.0) == 0
             assert await client.ends() == b""
 
     run(story, HttpLimits(), OURS)

@@ -9,9 +9,10 @@ from hypothesis import strategies as st
 
 from impl.api.http.connection import PIPELINE_MAX
 from impl.api.rights import BLOBS
-from impl.api.tests.rig import WAIT_S, Client, Rig, both_ways, chunked, refusal, request_bytes, run, serving
+from impl.api.tests.rig import Client, Rig, both_ways, chunked, refusal, request_bytes, run, serving
 from impl.errors import Unauthorised
 from impl.model import INLINE_BODY_BYTES_MAX
+from impl.tests.waiting import WAIT_S, until
 
 LARGE_BYTES = 3 * INLINE_BODY_BYTES_MAX + 17
 CHANGING = ("date", "x-amberio-request-id")
@@ -103,7 +104,7 @@ def test_pipelined_requests_are_answered_in_order_however_many(way: str) -> None
         for number in range(count):
             client.send(request_bytes("PUT", BLOBS + f"p{number}", b"x" * number))
             client.send(request_bytes("GET", BLOBS + f"p{number}"))
-        await rig.until(lambda: bool(rig.node.calls))
+        await until(lambda: bool(rig.node.calls))
         await asyncio.sleep(0.02)
         assert len(rig.node.calls) == 1, "one request of a connection at a time"
         rig.node.gate.set()
@@ -141,7 +142,7 @@ def test_a_client_that_only_half_closes_still_gets_its_answers(way: str) -> None
         rig.node.gate.clear()
         client.send(request_bytes("PUT", BLOBS + "a", b"1") + request_bytes("GET", BLOBS + "a"))
         client.writer.write_eof()
-        await rig.until(lambda: bool(rig.node.calls))
+        await until(lambda: bool(rig.node.calls))
         rig.node.gate.set()
         assert (await client.reply()).status == 201
         assert (await client.reply()).body == b"1"
@@ -232,7 +233,7 @@ def test_a_known_upgrade_gets_the_connection_or_its_refusal(way: str) -> None:
         async with serving(way, upgrades={"/internal/v1/rpc": take}) as rig:
             async with rig.client() as client:
                 client.send(upgrade_request)
-                await rig.until(lambda: bool(taken))
+                await until(lambda: bool(taken))
                 assert taken[0][1] == b"early" and not rig.edge.connections
                 taken[0][0].write(b"another protocol")
                 assert await client.reader.readexactly(16) == b"another protocol"
@@ -282,9 +283,9 @@ def test_a_chunk_that_lies_about_its_size_writes_nothing(way: str) -> None:
 def test_a_client_that_vanishes_in_its_upload_leaves_nothing_behind(way: str) -> None:
     async def story(rig: Rig, client: Client) -> None:
         client.send(request_bytes("PUT", BLOBS + "a", bytes(LARGE_BYTES))[:-9])
-        await rig.until(lambda: bool(rig.node.calls))
+        await until(lambda: bool(rig.node.calls))
         client.writer.transport.abort()
-        await rig.until(lambda: rig.edge.in_flight == 0 and not rig.edge.connections)
+        await until(lambda: rig.edge.in_flight == 0 and not rig.edge.connections)
         assert not rig.node.heads
 
     run(way, story)
@@ -350,7 +351,7 @@ def test_a_client_that_vanishes_in_its_download_lets_go_of_the_body(way: str) ->
         client.send(request_bytes("GET", BLOBS + "big"))
         await client.reader.readexactly(100)
         client.writer.transport.abort()
-        await rig.until(lambda: rig.node.bodies_closed == 1 and rig.edge.in_flight == 0)
+        await until(lambda: rig.node.bodies_closed == 1 and rig.edge.in_flight == 0)
 
     run(way, story)
 

@@ -13,6 +13,7 @@ from impl.api.rights import BLOBS
 from impl.api.tests.rig import Client, Rig, both_ways, chunked, refusal, request_bytes, run, serving
 from impl.errors import DiskFull
 from impl.model import INLINE_BODY_BYTES_MAX
+from impl.tests.waiting import run_in_idle_time, until
 
 LARGE_BYTES = 2 * INLINE_BODY_BYTES_MAX
 
@@ -156,7 +157,7 @@ def test_when_no_connection_is_idle_a_new_one_must_slow_down_except_for_health_c
     async def story(rig: Rig, client: Client) -> None:
         rig.node.gate.clear()
         client.send(request_bytes("PUT", BLOBS + "a", b"1"))
-        await rig.until(lambda: bool(rig.node.calls))
+        await until(lambda: bool(rig.node.calls))
         async with rig.client() as second, rig.client() as third, rig.client() as node:
             assert (await second.request("GET", HEALTH)).status == 200
             reply = await third.request("GET", BLOBS + "b")
@@ -180,7 +181,7 @@ def test_too_many_requests_at_once_are_refused_with_slow_down_and_nothing_is_don
         async with rig.client() as second, rig.client() as third:
             client.send(request_bytes("PUT", BLOBS + "a", b"1"))
             second.send(request_bytes("PUT", BLOBS + "b", b"1"))
-            await rig.until(lambda: len(rig.node.calls) == 2)
+            await until(lambda: len(rig.node.calls) == 2)
             reply = await third.request("PUT", BLOBS + "c", b"1")
             assert (reply.status, reply.headers["x-amberio-outcome"], reply.headers["retry-after"]) == (
                 503,
@@ -208,10 +209,10 @@ def test_slow_readers_lose_a_place_to_whoever_has_fewer_requests(way: str) -> No
             for number, reader in enumerate(greedy[:3]):
                 reader.reader._transport.pause_reading()  # type: ignore[attr-defined]
                 reader.send(request_bytes("GET", BLOBS + "huge"))
-                await rig.until(lambda: waiting_for_clients(rig) > number)  # noqa: B023
+                await until(lambda: waiting_for_clients(rig) > number)  # noqa: B023
             assert (await greedy[3].request("GET", BLOBS + "a")).status == 503, "it has most requests itself"
             assert (await client.request("GET", BLOBS + "a")).status == 404
-            await rig.until(lambda: len(rig.edge.connections) == 4)
+            await until(lambda: len(rig.edge.connections) == 4)
             assert waiting_for_clients(rig) == rig.edge.in_flight == 2, "one is enough"
 
     run(way, story, HttpLimits(requests_max=3))
@@ -223,7 +224,7 @@ def test_the_slowest_sender_loses_its_place_to_whoever_has_fewer_requests(way: s
             for number, sender in enumerate((slowest, second)):
                 whole = request_bytes("PUT", f"{BLOBS}{number}", bytes(LARGE_BYTES))
                 sender.send(whole[:200])
-                await rig.until(lambda: waiting_for_clients(rig) > number)  # noqa: B023
+                await until(lambda: waiting_for_clients(rig) > number)  # noqa: B023
                 rig.clock.ahead_s += 1
                 rig.edge.tick()
             assert (await client.request("PUT", BLOBS + "a", b"1")).status == 201
@@ -240,7 +241,7 @@ def test_a_request_that_only_waits_for_the_node_is_never_cut_for_another(way: st
         async with rig.client("127.0.0.2") as first, rig.client("127.0.0.2") as second:
             for number, writer in enumerate((first, second)):
                 writer.send(request_bytes("PUT", f"{BLOBS}{number}", b"1"))
-            await rig.until(lambda: len(rig.node.calls) == 2)
+            await until(lambda: len(rig.node.calls) == 2)
             assert (await client.request("PUT", BLOBS + "a", b"1")).status == 503
             rig.node.gate.set()
             assert {(await first.reply()).status, (await second.reply()).status} == {201}
@@ -264,7 +265,7 @@ def test_a_request_is_not_begun_before_its_client_has_read_the_last_answer(way: 
         async with serving(way, operation=Operation("large", serve)) as rig, rig.client() as client:
             client.reader._transport.pause_reading()  # type: ignore[attr-defined]
             client.send(request_bytes("GET", "/") * count)
-            await rig.until(lambda: any(connection._writing_paused for connection in rig.connections))
+            await until(lambda: any(connection._writing_paused for connection in rig.connections))
             begun = served
             await asyncio.sleep(0.05)
             (connection,) = rig.connections
@@ -274,7 +275,7 @@ def test_a_request_is_not_begun_before_its_client_has_read_the_last_answer(way: 
             for _ in range(count):
                 assert (await client.reply()).body == answer
 
-    asyncio.run(story())
+    run_in_idle_time(story())
 
 
 def test_bodies_that_wait_to_be_read_have_one_bound_together(way: str) -> None:
@@ -287,7 +288,7 @@ def test_bodies_that_wait_to_be_read_have_one_bound_together(way: str) -> None:
             senders = [await stack.enter_async_context(rig.client()) for _ in range(clients)]
             for number, sender in enumerate(senders):
                 sender.send(request_bytes("PUT", f"{BLOBS}{number}", bytes(body_bytes)))
-            await rig.until(lambda: len(rig.node.calls) == clients)
+            await until(lambda: len(rig.node.calls) == clients)
             await asyncio.sleep(0.05)
             assert rig.edge.unread.bytes < HIGH_BYTES + clients * 1.1 * received_at_once_bytes
             rig.node.gate.set()
@@ -302,14 +303,14 @@ def test_a_body_that_nobody_reads_counts_no_longer_when_its_request_is_over(way:
     async def story(rig: Rig, client: Client) -> None:
         rig.node.gate.clear()
         client.send(request_bytes("PUT", BLOBS + "a", bytes(LARGE_BYTES)))
-        await rig.until(lambda: rig.edge.unread.bytes > LARGE_BYTES)
+        await until(lambda: rig.edge.unread.bytes > LARGE_BYTES)
         if fate == "closed":
             await client.close()
         rig.node.failure = DiskFull("no room")
         rig.node.gate.set()
         if fate == "refused":
             assert (await client.reply()).status == 507
-        await rig.until(lambda: rig.edge.unread.bytes == 0)
+        await until(lambda: rig.edge.unread.bytes == 0)
 
     run(way, story)
 
@@ -318,7 +319,7 @@ def test_a_connection_is_read_again_after_a_full_body_was_refused(way: str) -> N
     async def story(rig: Rig, client: Client) -> None:
         rig.node.gate.clear()
         client.send(request_bytes("PUT", BLOBS + "a", bytes(HIGH_BYTES)))
-        await rig.until(lambda: rig.edge.unread.bytes > HIGH_BYTES)
+        await until(lambda: rig.edge.unread.bytes > HIGH_BYTES)
         rig.node.failure = DiskFull("no room")
         rig.node.gate.set()
         assert (await client.reply()).status == 507

@@ -12,6 +12,7 @@ from impl.api.http.connection import Connection
 from impl.api.http.exchange import Answer, Operation, Request
 from impl.api.http.limits import HttpLimits
 from impl.api.tests.rig import Rig, both_ways, serving
+from impl.tests.waiting import until
 
 CHUNKED: Final = (
     b"PUT /_/api/v1/blobs/a HTTP/1.1\r\nHost: t\r\nContent-Type: text/plain\r\nTransfer-Encoding: chunked\r\n\r\n"
@@ -97,7 +98,7 @@ def test_a_state_of_the_parser_that_gets_bytes_without_end_ends_the_connection(s
                 connection.data_received(endless[at : at + piece_bytes])
                 if connection._deaf:
                     break
-            await rig.until(lambda: socket.written.startswith(b"HTTP/1.1 4"))
+            await until(lambda: socket.written.startswith(b"HTTP/1.1 4"))
             assert connection._deaf and b"Connection: close" in socket.written
             assert not rig.node.heads
 
@@ -145,7 +146,7 @@ def test_trailers_are_no_headers_whenever_they_come(way: str, trailers: dict[str
         async with serving(way, operation=Operation("seen", handle)) as rig, rig.client() as client:
             client.send(CHUNKED + b"1\r\na\r\n")
             if is_late:
-                await rig.until(lambda: bool(seen))
+                await until(lambda: bool(seen))
             client.send(b"0\r\n" + "".join(f"{name}: {value}\r\n" for name, value in trailers.items()).encode())
             client.send(b"\r\n")
             assert (await client.reply()).status == 204

@@ -9,6 +9,7 @@ from impl.api.native import HEALTH
 from impl.api.rights import BLOBS
 from impl.api.tests.rig import Client, Rig, both_ways, request_bytes, run
 from impl.model import INLINE_BODY_BYTES_MAX
+from impl.tests.waiting import until
 
 LARGE_BYTES = 2 * INLINE_BODY_BYTES_MAX
 
@@ -22,7 +23,7 @@ def test_a_node_that_stops_finishes_its_requests_and_accepts_no_new_ones(way: st
             rig.node.gate.clear()
             client.send(request_bytes("PUT", BLOBS + "a", b"1"))
             second.send(request_bytes("PUT", BLOBS + "b", bytes(LARGE_BYTES)))
-            await rig.until(lambda: len(rig.node.calls) == 2)
+            await until(lambda: len(rig.node.calls) == 2)
             port = rig.listener.port
             draining = asyncio.ensure_future(rig.listener.drain(5.0))
             assert await idle.ends() == b""
@@ -51,7 +52,7 @@ def test_a_request_that_does_not_end_in_time_is_cut_when_the_node_stops(way: str
     async def story(rig: Rig, client: Client) -> None:
         rig.node.gate.clear()
         client.send(request_bytes("PUT", BLOBS + "a", b"1"))
-        await rig.until(lambda: bool(rig.node.calls))
+        await until(lambda: bool(rig.node.calls))
         assert await rig.listener.drain(0.05) == 1
         with pytest.raises((asyncio.IncompleteReadError, ConnectionError)):
             await client.reader.readexactly(1)

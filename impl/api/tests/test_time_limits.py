@@ -8,8 +8,9 @@ from impl.api.http.body import HIGH_BYTES
 from impl.api.http.limits import HttpLimits
 from impl.api.native import HEALTH
 from impl.api.rights import BLOBS
-from impl.api.tests.rig import WAIT_S, Client, Rig, both_ways, refusal, request_bytes, run
+from impl.api.tests.rig import Client, Rig, both_ways, refusal, request_bytes, run
 from impl.model import INLINE_BODY_BYTES_MAX
+from impl.tests.waiting import WAIT_S, until
 
 LARGE_BYTES = 2 * INLINE_BODY_BYTES_MAX
 
@@ -26,7 +27,7 @@ async def later(rig: Rig, seconds: float) -> None:
 def test_headers_that_do_not_come_end_the_request(way: str) -> None:
     async def story(rig: Rig, client: Client) -> None:
         client.send(f"GET {HEALTH} HTTP/1.1\r\nHost:".encode())
-        await rig.until(lambda: any(connection._reader.in_head for connection in rig.connections))
+        await until(lambda: any(connection._reader.in_head for connection in rig.connections))
         await later(rig, 15)
         client.send(b" t\r\n")  # an occasional byte does not help
         await asyncio.sleep(0.02)
@@ -40,7 +41,7 @@ def test_headers_that_do_not_come_end_the_request(way: str) -> None:
 def test_a_body_that_stops_coming_ends_the_request_and_writes_nothing(way: str, size_bytes: int) -> None:
     async def story(rig: Rig, client: Client) -> None:
         client.send(request_bytes("PUT", BLOBS + "a", bytes(size_bytes))[:-1])
-        await rig.until(lambda: any(connection._reader.in_body for connection in rig.connections))
+        await until(lambda: any(connection._reader.in_body for connection in rig.connections))
         await asyncio.sleep(0.02)
         await later(rig, 29)
         assert not client.reader._buffer  # type: ignore[attr-defined]
@@ -78,7 +79,7 @@ def test_a_request_that_takes_long_here_is_not_the_clients_fault(way: str) -> No
     async def story(rig: Rig, client: Client) -> None:
         rig.node.gate.clear()
         client.send(request_bytes("PUT", BLOBS + "a", bytes(8 * HIGH_BYTES)))  # enough that the server stops reading
-        await rig.until(lambda: bool(rig.node.calls))
+        await until(lambda: bool(rig.node.calls))
         await asyncio.sleep(0.02)
         await later(rig, 1000)
         rig.node.gate.set()
@@ -92,11 +93,11 @@ def test_a_client_that_does_not_read_its_answer_is_cut_off(way: str) -> None:
         await client.request("PUT", BLOBS + "a", bytes(64 * 1024 * 1024))
         client.reader._transport.pause_reading()  # type: ignore[attr-defined]
         client.send(request_bytes("GET", BLOBS + "a"))
-        await rig.until(lambda: any(connection._writing_paused for connection in rig.connections))
+        await until(lambda: any(connection._writing_paused for connection in rig.connections))
         await later(rig, 59)
         assert rig.edge.connections
         await later(rig, 61)
-        await rig.until(lambda: not rig.edge.connections and rig.edge.in_flight == 0)
+        await until(lambda: not rig.edge.connections and rig.edge.in_flight == 0)
         assert rig.node.bodies_closed == 1
 
     run(way, story)
@@ -141,17 +142,17 @@ def test_a_body_that_comes_bit_by_bit_must_come_fast_enough(way: str, bytes_a_se
     async def story(rig: Rig, client: Client) -> None:
         whole = request_bytes("PUT", BLOBS + "a", bytes(LARGE_BYTES))
         client.send(whole[:200])
-        await rig.until(lambda: any(connection._reader.in_body for connection in rig.connections))
+        await until(lambda: any(connection._reader.in_body for connection in rig.connections))
         (connection,) = rig.connections
         stream = connection._reader.stream
         assert stream is not None
-        await rig.until(lambda: stream.waited_for)
+        await until(lambda: stream.waited_for)
         await later(rig, 0)
         sent = stream.received_bytes
         for _ in range(65):
             client.send(bytes(bytes_a_second))
             sent += bytes_a_second
-            await rig.until(lambda: stream.received_bytes == sent)  # noqa: B023
+            await until(lambda: stream.received_bytes == sent)  # noqa: B023
             await later(rig, 1)
             if not stream.waited_for:
                 break
@@ -176,7 +177,7 @@ def test_a_client_that_goes_on_sending_what_was_refused_is_cut_off(way: str) -> 
             before_s = connection._progress_s
             await later(rig, 1)
             client.send(b"more")
-            await rig.until(lambda: connection._progress_s > before_s)  # noqa: B023
+            await until(lambda: connection._progress_s > before_s)  # noqa: B023
         await later(rig, 1.5)
         assert connection._transport.is_closing()
 
@@ -205,7 +206,7 @@ def test_time_limits_outlast_an_unexpected_error(way: str) -> None:
         asyncio.get_running_loop().set_exception_handler(lambda *_: None)
         assert (await client.request("GET", HEALTH)).status == 200
         now_ms, rig.clock.now_ms = rig.clock.now_ms, lambda: 1 << 80  # type: ignore[method-assign]  # no date
-        await rig.until(lambda: rig.listener.time_limits.errors > 0)
+        await until(lambda: rig.listener.time_limits.errors > 0)
         rig.clock.now_ms = now_ms  # type: ignore[method-assign]
         rig.clock.ahead_s += 76
         assert await client.ends() == b""

@@ -25,6 +25,7 @@ from impl.errors import (
     NotInArchive,
 )
 from impl.tests.moved import assert_moved
+from impl.tests.waiting import run_in_idle_time
 
 LIMITS = Limits(attempts_max=4, retry_budget=20, failures_max=5, pause_s=1.0, pause_max_s=8.0, in_flight_max=3)
 NO_BREAKER = replace(LIMITS, failures_max=1_000_000)
@@ -63,7 +64,7 @@ def test_an_outage_costs_no_more_than_the_calls_and_the_retry_budget() -> None:
         assert rig.sent == 200 + NO_BREAKER.retry_budget == rig.metrics.requests()
         assert rig.requests.retries_left < 1
 
-    asyncio.run(story())
+    run_in_idle_time(story())
 
 
 def test_the_circuit_opens_in_an_outage_and_closes_again_after_it() -> None:
@@ -83,7 +84,7 @@ def test_the_circuit_opens_in_an_outage_and_closes_again_after_it() -> None:
         assert rig.requests.circuit == "closed"
         assert await rig.requests.ask("head_object", rig.answering("back")) == "back"
 
-    asyncio.run(story())
+    run_in_idle_time(story())
 
 
 def test_what_is_not_sent_in_an_outage_fails_with_the_reason_of_the_outage() -> None:
@@ -95,7 +96,7 @@ def test_what_is_not_sent_in_an_outage_fails_with_the_reason_of_the_outage() -> 
         with pytest.raises(ArchiveUnavailable, match=r"^there is no directory /a; the archive is asked again in"):
             await rig.requests.ask("list", rig.answering("fine"))
 
-    asyncio.run(story())
+    run_in_idle_time(story())
 
 
 def test_one_probe_at_a_time_checks_whether_an_outage_is_over() -> None:
@@ -118,7 +119,7 @@ def test_one_probe_at_a_time_checks_whether_an_outage_is_over() -> None:
         assert rig.sent == 2 and answers.count("back") == 1
         assert all(isinstance(answer, ArchiveUnavailable) for answer in answers if answer != "back")
 
-    asyncio.run(story())
+    run_in_idle_time(story())
 
 
 @pytest.mark.parametrize("refusal", (NotInArchive("no"), ArchiveChanged("no"), ArchiveRefused("no")), ids=str)
@@ -131,7 +132,7 @@ def test_a_refusal_is_an_answer_it_is_not_repeated_and_opens_no_circuit(refusal:
             assert rig.sent == calls
         assert rig.requests.circuit == "closed"
 
-    asyncio.run(story())
+    run_in_idle_time(story())
 
 
 def test_throttling_opens_no_circuit_and_waits_as_long_as_the_archive_asks() -> None:
@@ -147,7 +148,7 @@ def test_throttling_opens_no_circuit_and_waits_as_long_as_the_archive_asks() -> 
                 await rig.requests.ask("put_object", rig.answering(ArchiveThrottled("slow")))
         assert rig.requests.circuit == "closed"
 
-    asyncio.run(story())
+    run_in_idle_time(story())
 
 
 LOST, SLOW, GONE, DONE = ArchiveUnavailable("lost"), ArchiveThrottled("slow"), NotInArchive("gone"), "done"
@@ -177,7 +178,7 @@ def test_a_write_without_an_answer_stays_in_doubt_until_one_succeeds(
         else:
             assert type(answer) is type(seen[-1])
 
-    asyncio.run(story())
+    run_in_idle_time(story())
 
 
 def test_no_more_are_sent_at_once_than_allowed_and_no_more_wait() -> None:
@@ -205,7 +206,7 @@ def test_no_more_are_sent_at_once_than_allowed_and_no_more_wait() -> None:
         assert (rig.requests.in_flight, rig.requests.waiting) == (0, 0)
         assert await rig.requests.ask("get_object", request) == "done", "turns were lost"
 
-    asyncio.run(story())
+    run_in_idle_time(story())
 
 
 def test_a_request_without_an_answer_ends_in_time_and_gives_its_slot_back() -> None:
@@ -219,7 +220,7 @@ def test_a_request_without_an_answer_ends_in_time_and_gives_its_slot_back() -> N
             await rig.requests.ask("get_object", never)
         assert await rig.requests.ask("get_object", rig.answering("done")) == "done"
 
-    asyncio.run(story())
+    run_in_idle_time(story())
 
 
 def test_a_cancelled_request_gives_its_slot_and_probe_back() -> None:
@@ -240,7 +241,7 @@ def test_a_cancelled_request_gives_its_slot_and_probe_back() -> None:
         assert await rig.requests.ask("get_object", rig.answering("done")) == "done"
         assert rig.requests.circuit == "closed" and rig.requests.waiting == 0
 
-    asyncio.run(story())
+    run_in_idle_time(story())
 
 
 def test_requests_and_their_outcomes_are_in_the_metrics() -> None:
@@ -263,4 +264,4 @@ def test_requests_and_their_outcomes_are_in_the_metrics() -> None:
         ):
             assert line in text
 
-    asyncio.run(story())
+    run_in_idle_time(story())

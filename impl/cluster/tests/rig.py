@@ -13,15 +13,15 @@ from impl.cluster.peers import Peers
 from impl.cluster.secret import Secret
 from impl.cluster.serving import PeerServer
 from impl.cluster.wire import Hello, Scan
-from impl.doors import Clock, Network, RealClock, RealNetwork, RealRandom
+from impl.doors import Clock, Network, RealNetwork, RealRandom
 from impl.errors import AmberioError, DigestMismatch, NeverWritten
 from impl.model import NO_BALLOT, AcceptedPage, Ballot, Rows
 from impl.protocol.messages import Archived, Failure, Read, Refused, Reply, Request, State
 from impl.storage.parts import sha256
+from impl.tests.waiting import LoopClock, until
 
 CLUSTER = "c0ffee"
 SECRET = Secret("0123456789abcdef")
-WAIT_S = 10.0
 
 
 class RegistersDouble:
@@ -203,8 +203,8 @@ def endpoint_of(
         identity,
         secret,
         Lives(known),
-        Liveness(Hello(identity.node_id, identity.incarnation), others, RealClock()),
-        clock=clock or RealClock(),
+        Liveness(Hello(identity.node_id, identity.incarnation), others, LoopClock()),
+        clock=clock or LoopClock(),
         random=RealRandom(),
         network=network or RealNetwork(),
         before_bytes=before_bytes,
@@ -255,16 +255,6 @@ async def connected() -> AsyncIterator[tuple[Peers, Answering]]:
 def is_up(peers: Peers) -> bool:
     """Are both connections there?"""
     return all(channel["n2"]._link is not None for channel in (peers._control, peers._bulk))
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    """Wait for something to become true."""
-
-    async def poll() -> None:
-        while not condition():  # noqa: ASYNC110 - what is waited for has no event
-            await asyncio.sleep(0.002)
-
-    await asyncio.wait_for(poll(), WAIT_S)
 
 
 def read(path: str, name: str) -> Read:

@@ -1,7 +1,5 @@
 """Nothing passes over a link from a later epoch to an earlier one, and nothing is granted to an earlier one."""
 
-import asyncio
-
 from msgspec.structs import replace
 
 from impl.cluster.epochs import Epochs
@@ -9,6 +7,7 @@ from impl.cluster.tests.rig import connected
 from impl.protocol.membership import founded
 from impl.protocol.messages import Failure, Read, State
 from impl.protocol.placement import Site
+from impl.tests.waiting import run_in_idle_time
 
 FIRST = founded([Site("n1", "a"), Site("n2", "b")], (("n1", "n2"),), 2)
 
@@ -26,4 +25,4 @@ def test_a_request_of_an_earlier_epoch_is_refused_and_both_ends_learn_the_later_
             assert isinstance(await peers.ask("n2", Read("now", "r"), 30), State)
             assert theirs.current.epoch == 2
 
-    asyncio.run(run())
+    run_in_idle_time(run())

@@ -14,12 +14,13 @@ from impl.cluster import door, wire
 from impl.cluster import peers as peers_module
 from impl.cluster.peers import Peers
 from impl.cluster.seal import Seal
-from impl.cluster.tests.rig import Answering, is_up, peers_of, read, until
+from impl.cluster.tests.rig import Answering, is_up, peers_of, read
 from impl.cluster.wire import Kind, frame, record
 from impl.errors import PeerError
 from impl.model import NO_BALLOT
 from impl.protocol.messages import State
 from impl.storage.parts import sha256
+from impl.tests.waiting import run_in_idle_time, until
 
 Edit = Callable[[bytes], bytes]
 
@@ -98,7 +99,7 @@ def play(story: Callable[[Peers, Answering, Between], Coroutine[Any, Any, None]]
         async with overheard() as three:
             await story(*three)
 
-    asyncio.run(run())
+    run_in_idle_time(run())
 
 
 def flip(at: int, bit: int) -> Edit:

@@ -1,18 +1,18 @@
 """Links between lives: a lost disk's messages are ignored, and a life is recorded before its messages count."""
 
 import asyncio
-from collections.abc import AsyncIterator, Coroutine
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from typing import Any
 
 import pytest
 
 from impl.cluster import refusals
 from impl.cluster.peers import Peers
-from impl.cluster.tests.rig import Answering, KnownDouble, is_up, peers_of, read, until
+from impl.cluster.tests.rig import Answering, KnownDouble, is_up, peers_of, read
 from impl.cluster.wire import Kind
 from impl.errors import AmberioError, PeerError
 from impl.protocol.messages import Reply
+from impl.tests.waiting import run_in_idle_time, until
 
 
 @asynccontextmanager
@@ -30,10 +30,6 @@ async def linked(requester: KnownDouble, answerer: KnownDouble) -> AsyncIterator
         await answering.stop()
 
 
-def play(story: Coroutine[Any, Any, None]) -> None:
-    asyncio.run(story)
-
-
 @pytest.mark.parametrize("slow", ["requester", "answerer"])
 def test_a_first_life_is_durable_at_both_ends_before_any_message(slow: str) -> None:
     async def story() -> None:
@@ -47,7 +43,7 @@ def test_a_first_life_is_durable_at_both_ends_before_any_message(slow: str) -> N
             await until(lambda: is_up(peers) and answering.dialled == ["n1", "n1"])
             assert requester.lives == {"n2": 1} and answerer.lives == {"n1": 1}
 
-    play(story())
+    run_in_idle_time(story())
 
 
 @pytest.mark.parametrize(
@@ -79,7 +75,7 @@ def test_an_earlier_disk_is_refused_with_one_clear_line_at_each_node(
         assert {event for event, _, _ in logged} == {"refused a link", "cannot link to a node"} and len(logged) == 2
         assert any(reason == "life" and " is an earlier disk of n" in text for _, reason, text in logged), logged
 
-    play(story())
+    run_in_idle_time(story())
 
 
 def test_a_later_life_may_link_but_is_only_learned_from_a_meet() -> None:
@@ -101,7 +97,7 @@ def test_a_later_life_may_link_but_is_only_learned_from_a_meet() -> None:
             assert await peers.meet("n2", 2, "n1.1048577.3", None, 5.0) == "n2.1.9", "to meet again does no harm"
             assert introduced == [("n1", "n1.1048577.3", None)] * 2 and is_up(peers)
 
-    play(story())
+    run_in_idle_time(story())
 
 
 def test_after_a_meet_messages_of_earlier_lives_are_dropped() -> None:
@@ -122,7 +118,7 @@ def test_after_a_meet_messages_of_earlier_lives_are_dropped() -> None:
                 await earlier.meet("n2", 1, "", None, 0.5)
             await later.close()
 
-    play(story())
+    run_in_idle_time(story())
 
 
 def test_requests_to_an_earlier_life_fail_once_a_later_one_is_known() -> None:
@@ -136,7 +132,7 @@ def test_requests_to_an_earlier_life_fail_once_a_later_one_is_known() -> None:
             peers.leave_earlier("n2", 2)
             assert len(answers) == 1 and "it was in its life 1, and is in its life 2" in str(answers[0])
 
-    play(story())
+    run_in_idle_time(story())
 
 
 def test_an_uninitialised_node_may_ask_which_life_is_known_and_nothing_else() -> None:
@@ -151,7 +147,7 @@ def test_an_uninitialised_node_may_ask_which_life_is_known_and_nothing_else() ->
                 await peers.meet("n2", 5, "", None, 5.0)
             assert answering.known.lives == {"n1": 4}
 
-    play(story())
+    run_in_idle_time(story())
 
 
 def test_an_uninitialised_node_admits_only_other_uninitialised_nodes() -> None:
@@ -163,4 +159,4 @@ def test_an_uninitialised_node_admits_only_other_uninitialised_nodes() -> None:
             await asyncio.sleep(0.2)
             assert not is_up(peers)
 
-    play(story())
+    run_in_idle_time(story())

@@ -19,20 +19,19 @@ from impl.cluster.secret import Secret
 from impl.cluster.tests.rig import (
     CLUSTER,
     SECRET,
-    WAIT_S,
     Answering,
     Upgrade,
     connected,
     is_up,
     peers_of,
     read,
-    until,
 )
 from impl.cluster.wire import Kind, Scan, record
-from impl.doors import RealClock, RealRandom
+from impl.doors import RealRandom
 from impl.errors import AmberioError, NeverWritten, Overloaded, PeerError
 from impl.model import Register, Rows
 from impl.protocol.messages import Reply, State
+from impl.tests.waiting import WAIT_S, LoopClock, run_in_idle_time, until
 
 TIMEOUT_S = 0.15
 PART = bytes(range(256)) * 4096
@@ -43,7 +42,7 @@ def play(story: Callable[[Peers, Answering], Coroutine[Any, Any, None]]) -> None
         async with connected() as (peers, answering):
             await story(peers, answering)
 
-    asyncio.run(run())
+    run_in_idle_time(run())
 
 
 class Answers:
@@ -195,7 +194,7 @@ def test_a_node_with_another_secret_or_of_another_cluster_is_refused(secret: str
 
 @pytest.mark.parametrize("off_ms", [-86_400_000, 86_400_000])
 def test_a_node_whose_clock_is_off_by_a_day_is_linked_nevertheless(off_ms: int) -> None:
-    class Wrong(RealClock):
+    class Wrong(LoopClock):
         def now_ms(self) -> int:
             return super().now_ms() + off_ms
 
@@ -223,7 +222,7 @@ def test_a_server_that_does_not_know_the_secret_is_not_trusted() -> None:
         await peers.close()
         server.close()
 
-    asyncio.run(run())
+    run_in_idle_time(run())
 
 
 def test_an_answer_that_cannot_be_read_is_an_error_to_its_question(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -305,7 +304,7 @@ def test_a_node_that_dials_anew_leaves_no_half_open_connection_behind() -> None:
             writer.close()
         await answering.stop()
 
-    asyncio.run(story())
+    run_in_idle_time(story())
 
 
 def test_parts_come_and_go_whole() -> None:
@@ -381,7 +380,7 @@ def test_events_are_out_before_any_byte_that_they_enable() -> None:
         await peers.close()
         await answering.stop()
 
-    asyncio.run(run())
+    run_in_idle_time(run())
 
 
 class Scripted:
@@ -429,7 +428,7 @@ def test_a_connection_that_ends_with_its_handshake_is_not_taken_for_one() -> Non
         assert not is_up(peers)
         await peers.close()
 
-    asyncio.run(run())
+    run_in_idle_time(run())
 
 
 def test_a_node_counts_as_silent_from_its_first_unanswered_request_until_it_sends_something() -> None:

@@ -4,10 +4,10 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import Any, cast
+from typing import cast
 
 from impl.cluster.peers import OnReply, Peers
-from impl.doors import Clock, RealClock, RealRandom
+from impl.doors import Clock, RealRandom
 from impl.errors import AmberioError
 from impl.model import NO_BALLOT, ReplicaSet
 from impl.node.limits import Timing
@@ -19,6 +19,7 @@ from impl.node.tests.rig import seen_by
 from impl.protocol.change import READ
 from impl.protocol.messages import Failure, Reply, Request, State
 from impl.storage.tests.rig import Remembering, opened
+from impl.tests.waiting import LoopClock, run_in_idle_time, until
 
 GROUP = ReplicaSet(("n2", "n1", "n3"), 2)
 
@@ -48,12 +49,6 @@ class Others:
         self._waiting[node](node, reply)
 
 
-async def until(holds: Callable[[], Any]) -> None:
-    async with asyncio.timeout(10):
-        while not holds():  # noqa: ASYNC110 # many things end this
-            await asyncio.sleep(0.001)
-
-
 @asynccontextmanager
 async def coordinating(
     directory: Path, group: ReplicaSet, clock: Clock | None = None
@@ -72,7 +67,7 @@ async def coordinating(
                 rounds,
                 cast(Peers, others),
                 tracer=Remembering(),
-                clock=clock or RealClock(),
+                clock=clock or LoopClock(),
                 random=RealRandom(),
                 timing=Timing(),
             ),
@@ -93,4 +88,4 @@ def run(directory: Path, story: Callable[[Coordinator, Others], Awaitable[None]]
                 running.cancel()
                 await asyncio.gather(running, return_exceptions=True)
 
-    asyncio.run(main())
+    run_in_idle_time(main())

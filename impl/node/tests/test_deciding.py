@@ -6,6 +6,7 @@ from typing import Any, cast
 
 from impl.cluster.peers import Peers
 from impl.node.request.deciding import Deciding
+from impl.tests.waiting import run_in_idle_time
 
 LONG_S = 3600.0
 """Longer than any test waits."""
@@ -30,7 +31,7 @@ def run(story: Coroutine[Any, Any, None]) -> None:
         async with asyncio.timeout(10):
             await story
 
-    asyncio.run(main())
+    run_in_idle_time(main())
 
 
 def test_where_two_disagree_a_third_that_was_silent_before_is_not_waited_for() -> None:

@@ -15,10 +15,11 @@ from impl.node.limits import Timing
 from impl.node.replica.replica import Replica
 from impl.node.request.coordinator import Coordinator
 from impl.node.request.reader import Reader
-from impl.node.tests.coordinating import GROUP, Others, Silent, run, until
+from impl.node.tests.coordinating import GROUP, Others, Silent, run
 from impl.node.tests.rig import seen_by
 from impl.protocol.change import READ, Change
 from impl.protocol.messages import Accept, Prepare, State
+from impl.tests.waiting import until
 from impl.trace import NoTrace
 
 

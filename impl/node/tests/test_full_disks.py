@@ -7,9 +7,10 @@ import pytest
 
 from impl.errors import DiskFull
 from impl.node.request.coordinator import Coordinator
-from impl.node.tests.coordinating import Others, run, until
+from impl.node.tests.coordinating import Others, run
 from impl.protocol.change import READ
 from impl.protocol.messages import Failure
+from impl.tests.waiting import until
 
 
 def test_where_too_few_disks_have_room_for_a_quorum_the_answer_comes_at_once(tmp_path: Path) -> None:

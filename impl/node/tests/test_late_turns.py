@@ -8,8 +8,9 @@ import pytest
 from impl.doors import RealClock
 from impl.errors import NoQuorum
 from impl.node.request.coordinator import Coordinator
-from impl.node.tests.coordinating import Others, run, until
+from impl.node.tests.coordinating import Others, run
 from impl.protocol.change import READ
+from impl.tests.waiting import until
 
 
 class Ahead(RealClock):

@@ -24,6 +24,7 @@ from impl.storage.layout import Layout
 from impl.storage.parts import PartStore, sha256
 from impl.storage.store import RegisterStore
 from impl.storage.tests.rig import Remembering, disk_stalled, head, opened
+from impl.tests.waiting import until
 
 PATH = "a/large"
 SLOT = 3
@@ -187,8 +188,7 @@ def test_a_part_is_not_collected_from_when_it_is_looked_for_until_its_head_is_du
             await one.parts.put(SLOT, ONE.digest, [BODIES[ONE.digest]])
             with disk_stalled(tmp_path):
                 accepting = asyncio.create_task(one.accept(1, ONE))
-                while one.store.queued[0] == 0:  # noqa: ASYNC110 # nobody tells
-                    await asyncio.sleep(0.001)
+                await until(lambda: one.store.queued[0])
                 assert not await one.collect(ONE)
             await accepting
             assert await one.here() == {ONE.digest}
@@ -201,10 +201,12 @@ def test_a_part_is_not_collected_from_when_it_is_looked_for_until_its_head_is_du
 def test_a_part_that_is_on_its_way_is_waited_for_and_not_fetched(tmp_path: Path) -> None:
     async def run() -> None:
         async with node(tmp_path) as one:
-            accepting = asyncio.create_task(one.accept(1, ONE))
-            await asyncio.sleep(0.02)
-            await one.parts.put(SLOT, ONE.digest, [BODIES[ONE.digest]])
-            assert isinstance(await accepting, State)
+
+            async def arrive(*_: object) -> None:
+                await one.parts.put(SLOT, ONE.digest, [BODIES[ONE.digest]])
+
+            with patch.object(RealClock, "sleep", arrive):
+                assert isinstance(await one.accept(1, ONE), State)
             assert one.others.fetched == []
 
     asyncio.run(run())

@@ -16,6 +16,7 @@ from impl.node.tests.rig import seen_by
 from impl.protocol.messages import Read, State
 from impl.storage.store import RegisterStore
 from impl.storage.tests.rig import accepting, head, opened
+from impl.tests.waiting import until
 
 SLOT: Final = 0
 GROUP: Final = ReplicaSet(("n2", "n1", "n3"), 2)
@@ -57,8 +58,7 @@ def run(directory: Path, story: Callable[[RegisterStore], Awaitable[None]]) -> N
 
 
 async def until_nothing_waits(store: RegisterStore) -> None:
-    while store.backlog.registers:  # noqa: ASYNC110 # the story's time is bounded
-        await asyncio.sleep(0.001)
+    await until(lambda: not store.backlog.registers)
 
 
 def archivist(store: RegisterStore, others: Others, rooms: Any = None) -> Archivist:
@@ -112,6 +112,7 @@ def test_the_node_that_ships_is_asked_only_once(tmp_path: Path) -> None:
             await ships.ship_due()
             await asyncio.sleep(0.01)
             others.now_s += REPORT_S
+        await until(lambda: others.asked)
         assert others.asked == ["n2"]
         assert not ships.failures, "it went to the archive, where none is"
 

@@ -8,9 +8,10 @@ import pytest
 
 from impl.errors import OutcomeUnknown, PeerError
 from impl.model import RECENT_WRITES_MAX, Ballot, Head, ReplicaSet
-from impl.node.tests.coordinating import coordinating, until
+from impl.node.tests.coordinating import coordinating
 from impl.protocol.change import Change, apply
 from impl.protocol.messages import Accept, Prepare, State
+from impl.tests.waiting import until
 
 GROUP = ReplicaSet(("n2", "n1", "n3", "n4", "n5"), 3)
 CHOSEN = 17

@@ -18,6 +18,7 @@ from impl.node.limits import BEHIND_BYTES_MAX, Memory, Timing
 from impl.node.request.uploads import Uploads
 from impl.node.room import Loan, Room
 from impl.storage.parts import PartStore
+from impl.tests.waiting import run_in_idle_time
 
 GROUP = ReplicaSet(("n1", "n2", "n3"), 2)
 CHUNK_BYTES = 32 * 1024
@@ -89,7 +90,7 @@ def run(story: Callable[[], Awaitable[None]]) -> None:
         async with asyncio.timeout(3 * WAIT_S):
             await story()
 
-    asyncio.run(bounded())
+    run_in_idle_time(bounded())
 
 
 def head_of(stored: Stored) -> Head:

@@ -17,6 +17,7 @@ from impl.node.archiving.tiering import Exchange, Tiering
 from impl.node.request.coordinator import Chosen
 from impl.node.request.reader import Known
 from impl.protocol.change import Change, Result
+from impl.tests.waiting import run_in_idle_time
 
 WAIT_S: Final = 20.0
 
@@ -51,13 +52,13 @@ def tiered(closed: list[str], *, is_silent: bool) -> Tiering:
 def test_an_archive_that_does_not_answer_does_not_keep_the_node(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tiering, "CLOSE_S", 0.05)
     closed: list[str] = []
-    asyncio.run(asyncio.wait_for(tiered(closed, is_silent=True).close(), WAIT_S))
+    run_in_idle_time(asyncio.wait_for(tiered(closed, is_silent=True).close(), WAIT_S))
     assert closed == ["importer", "archivist", "fetcher"]
 
 
 def test_what_uses_the_archive_ends_before_it() -> None:
     closed: list[str] = []
-    asyncio.run(asyncio.wait_for(tiered(closed, is_silent=False).close(), WAIT_S))
+    run_in_idle_time(asyncio.wait_for(tiered(closed, is_silent=False).close(), WAIT_S))
     assert closed == ["importer", "archivist", "fetcher", "archive"]
 
 
@@ -106,5 +107,5 @@ def test_a_write_through_is_not_worth_a_retry_only_if_the_archive_refuses_this_v
         await tiering.through("b/k", CHANGE, Chosen(result, "applied", None, 2, NO_BALLOT, ""), 0.0)
 
     with pytest.raises(OutcomeUnknown) as raised:
-        asyncio.run(story())
+        run_in_idle_time(story())
     assert (type(raised.value), raised.value.outcome) == (told, outcome)

@@ -24,7 +24,7 @@ from impl.storage.store import RegisterStore
 from impl.trace import Tracer
 
 CACHE_BYTES = 1 << 20
-WAIT_S = 10.0
+WAIT_S = 60.0
 
 
 class Remembering:

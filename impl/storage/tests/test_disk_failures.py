@@ -20,6 +20,7 @@ from impl.storage.sqlite.engine import Sqlite
 from impl.storage.steps import Committed
 from impl.storage.store import RegisterStore
 from impl.storage.tests.rig import CACHE_BYTES, Remembering, accepting, disk_stalled, limit_pages, opened, preparing
+from impl.tests.waiting import until
 
 BODY = bytes(20_000)
 
@@ -73,7 +74,7 @@ def test_what_was_decided_on_a_lost_state_is_lost_with_it(tmp_path: Path) -> Non
             limit_pages(store, 2)
             with disk_stalled(tmp_path):
                 doomed = [asyncio.ensure_future(store.apply("a", 1, accepting("a", 2, bytes(60_000))))]
-                await asyncio.sleep(0.1)
+                await until(lambda: store._commits._is_committing)
                 # small, and decided on the state that will not be: in a later group, where alone it would fit
                 doomed.append(asyncio.ensure_future(store.apply("a", 1, accepting("a", 3))))
                 doomed.append(asyncio.ensure_future(store.apply("a", 1, accepting("a", 2))))
@@ -101,10 +102,9 @@ def test_steps_asked_for_while_a_failure_is_under_way_are_decided_on_the_durable
 
             with disk_stalled(tmp_path):
                 store.apply_then("a", 1, accepting("a", 5, bytes(60_000)), ask_again)
-                await asyncio.sleep(0.1)
+                await until(lambda: store._commits._is_committing)
                 store.apply_then("a", 1, accepting("a", 6), answers.append)
-            while len(answers) < 3:  # noqa: ASYNC110 - there is no signal for the last callback
-                await asyncio.sleep(0.01)
+            await until(lambda: len(answers) >= 3)
             assert [type(answer) for answer in answers] == [DiskFull, DiskFull, Committed]
             assert isinstance(answers[2], Committed) and answers[2].found.generation == 1
 
@@ -234,7 +234,7 @@ def test_a_power_cut_right_after_the_acknowledgement_would_take_nothing(
                 with disk_stalled(tmp_path):
                     step = asyncio.ensure_future(store.apply("a", 1, accepting("a", generation)))
                     step.add_done_callback(lambda _: left.append(set(failing_disk.unsynced)))
-                    await asyncio.sleep(0.01)
+                    await until(lambda: store.queued[0])
                 assert (await step).taken
             assert left == [set()] * 3
             await store.reserve_rounds(5)

@@ -19,6 +19,7 @@ from impl.storage.steps import Committed
 from impl.storage.store import RegisterStore
 from impl.storage.tests.rig import WAIT_S, Remembering, accepting, disk_stalled, opened, preparing
 from impl.tests.moved import assert_moved
+from impl.tests.waiting import until
 
 
 def test_nobody_sees_a_state_before_it_is_on_disk(tmp_path: Path) -> None:
@@ -49,7 +50,7 @@ def test_a_read_that_waits_behind_a_step_sees_it(tmp_path: Path) -> None:
                 await store.apply(path, 1, accepting(path, 1))
             with disk_stalled(tmp_path):
                 step = asyncio.ensure_future(store.apply("a", 1, accepting("a", 2)))
-                await asyncio.sleep(0.05)
+                await until(lambda: store.queued[0])
                 await store.read("b")
                 read = asyncio.ensure_future(store.read("a"))
                 await asyncio.sleep(0.05)
@@ -67,8 +68,7 @@ def test_what_a_step_found_is_reported_before_it_is_committed(tmp_path: Path) ->
         async with opened(tmp_path, tracer) as store:
             with disk_stalled(tmp_path):
                 step = asyncio.ensure_future(store.apply("a", 1, accepting("a", 1)))
-                while not store.queued[0]:  # noqa: ASYNC110 - there is no signal
-                    await asyncio.sleep(0.01)
+                await until(lambda: store.queued[0])
                 assert tracer.touched == [("a", VIRGIN)] and not tracer.durable
             assert (await step).taken
 
@@ -86,8 +86,7 @@ def test_steps_that_wait_together_are_committed_together_and_published_in_order(
                 for number in range(300):
                     done.append(asyncio.ensure_future(store.apply(f"p{number}", 1, accepting(f"p{number}", 1))))
                     done[-1].add_done_callback(lambda _, n=number: order.append(n))  # type: ignore[misc]
-                while store.queued[0] < 300:  # noqa: ASYNC110 - cold reads come back one by one, without a signal
-                    await asyncio.sleep(0.01)
+                await until(lambda: store.queued[0] == 300)
                 assert not order
                 assert_moved(store.metrics, metrics.STEPS_QUEUED, metrics.STEPS_QUEUED_BYTES)
             await asyncio.wait_for(asyncio.gather(*done), WAIT_S)
@@ -108,7 +107,7 @@ def test_beyond_its_bound_the_queue_refuses_at_once(tmp_path: Path, monkeypatch:
             await store.apply("a", 1, accepting("a", 1))
             with disk_stalled(tmp_path):
                 waiting = [asyncio.ensure_future(store.apply("a", 1, accepting("a", 2 + n))) for n in range(3)]
-                await asyncio.sleep(0.05)
+                await until(lambda: store.queued[0] == 3)
                 answers: list[Committed | AmberioError] = []
                 store.apply_then("a", 1, accepting("a", 9), answers.append)
                 assert isinstance(answers[0], Overloaded)
@@ -126,7 +125,7 @@ def test_a_look_at_a_register_sees_what_the_trace_recorded_last(tmp_path: Path) 
         async with opened(tmp_path, tracer, cache_bytes=0) as store:
             with disk_stalled(tmp_path):
                 steps = [asyncio.ensure_future(store.apply("a", 1, preparing("a", 1 + n))) for n in range(5)]
-                await asyncio.sleep(0.05)
+                await until(lambda: store.queued[0] == 5)
                 await store.read("b")  # now "a" is not in memory any more
                 looks = [
                     asyncio.ensure_future(

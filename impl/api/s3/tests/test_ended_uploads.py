@@ -10,6 +10,7 @@ from impl.api.s3.object import upload_registers
 from impl.api.s3.tests.face import BUCKET, Face, run
 from impl.api.tests.double import Listing, NodeDouble, Written
 from impl.model import SYSTEM_START, UPLOADS_START, Stored
+from impl.tests.waiting import until
 
 KEY = f"{BUCKET}/k"
 
@@ -123,7 +124,7 @@ def test_what_a_node_leaves_of_an_upload_when_it_dies_is_collected_though_no_cli
             etag = (await face.request("PUT", KEY, f"partNumber={number}&{query}", b"x")).headers["etag"]
         node.lives = lives
         ending = asyncio.ensure_future(end_somehow(face, end, query, etag))
-        await asyncio.wait((ending,), timeout=0.05)
+        await until(lambda: ending.done() or (node.lives or 0) < 0)
         ending.cancel()
         node.lives = None
         is_over = any(
