@@ -13,6 +13,7 @@ import yaml
 
 from impl.archive.bucket import ALWAYS, Label
 from impl.errors import ArchiveError
+from impl.tests.waiting import IdleTimeLoop, run_in_idle_time
 from tracegen.archive.face import WayFaults
 from tracegen.archive.shape import ArchiveShape
 from tracegen.backend.connection import HttpConnection
@@ -116,7 +117,7 @@ class Processes:
 
 @pytest.fixture(scope="module")
 def processes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Processes]:
-    with asyncio.Runner() as runner:
+    with asyncio.Runner(loop_factory=IdleTimeLoop) as runner:
         stack = stubs(tmp_path_factory.mktemp("stubs"))
         cluster = runner.run(stack.__aenter__())
         try:
@@ -167,7 +168,7 @@ def test_the_archive_outlives_its_nodes_and_ends_with_the_run(tmp_path: Path) ->
         (line,) = (tmp_path / "archive.ndjson").read_text().splitlines()
         assert '"key":"kept"' in line
 
-    asyncio.run(scene())
+    run_in_idle_time(scene())
 
 
 def test_an_archive_that_is_a_directory_is_one_of_the_run_and_cannot_be_broken(tmp_path: Path) -> None:
@@ -181,7 +182,7 @@ def test_an_archive_that_is_a_directory_is_one_of_the_run_and_cannot_be_broken(t
             recorder.close()
             assert not injection.bit and "needs an archive of kind s3" in injection.probe
 
-    asyncio.run(scene())
+    run_in_idle_time(scene())
 
 
 # -- virtual time

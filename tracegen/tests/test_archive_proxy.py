@@ -4,24 +4,26 @@ import asyncio
 import hashlib
 import os
 import random
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import boto3.session
 import pytest
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
+from impl.tests.waiting import until
 from tracegen.archive.face import Held, WayFaults
 from tracegen.backend.spawning import free_ports
 from tracegen.errors import HarnessError
 from tracegen.systems.amberio.archive import s3_server
 from tracegen.systems.amberio.archive.s3 import BUCKET, S3Behind, S3Process
 
-QUIET_S = 0.5
-"""The time-out after which a client considers an answer lost."""
+WAIT_S = 60.0
 KEY = "cluster/a/b c"
 
 
@@ -35,7 +37,7 @@ class World:
         self._clients = {node: _client(archive, node) for node in ("n1", "n2")}
 
     def run(self, story: Any) -> Any:
-        return self._runner.run(asyncio.wait_for(story, 20))
+        return self._runner.run(asyncio.wait_for(story, WAIT_S))
 
     async def ask(self, node: str, operation: str, **given: Any) -> Any:
         call = getattr(self._clients[node], operation)
@@ -54,10 +56,39 @@ class World:
         content: bytes = await asyncio.to_thread(answer["Body"].read)
         return content
 
-    async def nothing_is_late(self) -> None:
-        while self.archive.late:  # noqa: ASYNC110 # there is no event to wait for
-            await asyncio.sleep(0.01)
-        await asyncio.sleep(0.05)
+    def is_hanging(self) -> bool:
+        """Is a request of n1 held back, or left without an answer?"""
+        return self.archive.late > 0 or any(client.is_silent for client in self.archive._proxies["n1"]._clients)
+
+    async def put_unanswered(self, body: bytes, **given: Any) -> None:
+        """A write of n1 that must get no answer. Once it hangs, its connection is reset, in place of a timeout."""
+        putting = asyncio.create_task(self.put("n1", body, **given))
+        await until(lambda: putting.done() or self.is_hanging())
+        self.archive.break_connections("n1")
+        with pytest.raises(BotoCoreError):
+            await putting
+
+    @asynccontextmanager
+    async def late_put(self, body: bytes, **given: Any) -> AsyncIterator[None]:
+        """A write of n1 that is held back until the end of the block, and has arrived after it."""
+        proxy, is_due = self.archive._proxies["n1"], asyncio.Event()
+        hold_back = proxy._hold_back
+
+        async def hold_back_until_due(seconds: float) -> None:
+            holding = asyncio.create_task(hold_back(seconds))
+            await is_due.wait()
+            holding.cancel()
+
+        proxy.way.faults = WayFaults(late=1.0, late_s=3600.0)
+        with patch.object(proxy, "_hold_back", hold_back_until_due):
+            await self.put_unanswered(body, **given)
+        proxy.way.faults = WayFaults()
+        try:
+            yield
+            assert self.archive.late == 1
+        finally:
+            is_due.set()
+        await until(lambda: not proxy._working and not self.archive.late)
 
     def heal(self) -> None:
         for node in ("n1", "n2"):
@@ -70,9 +101,7 @@ class World:
 def _client(archive: S3Behind, node: str) -> Any:
     place: Any = archive.place(node)["s3"]
     keys: Any = place["credentials"]
-    times = Config(
-        connect_timeout=2, read_timeout=QUIET_S, retries={"total_max_attempts": 1}, s3={"addressing_style": "path"}
-    )
+    times = Config(read_timeout=WAIT_S, retries={"total_max_attempts": 1}, s3={"addressing_style": "path"})
     return boto3.session.Session().client(
         "s3",
         "us-east-1",
@@ -87,7 +116,7 @@ def _client(archive: S3Behind, node: str) -> Any:
 def started(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
     root = tmp_path_factory.mktemp("archive")
     log = root / "archive.log"
-    archive = S3Behind(("n1", "n2"), S3Process(log, *free_ports(1)), log, root / "archive.ndjson", 5.0)
+    archive = S3Behind(("n1", "n2"), S3Process(log, *free_ports(1)), log, root / "archive.ndjson", WAIT_S)
     with asyncio.Runner() as runner:
         runner.run(archive.start())
         try:
@@ -106,6 +135,7 @@ def world(started: World) -> Iterator[World]:
 
 def test_what_a_node_stores_any_client_may_read_and_the_harness_sees_it(world: World) -> None:
     async def story() -> None:
+        began_s = asyncio.get_running_loop().time()
         await world.put("n1", b"x" * 100_000, generation=7)
         assert await world.body("n2") == b"x" * 100_000
         head = await world.ask("n2", "head_object", Key=KEY)
@@ -117,7 +147,7 @@ def test_what_a_node_stores_any_client_may_read_and_the_harness_sees_it(world: W
         changes = [(change.key, change.generation, change.is_there) for change in world.archive.changes()[-2:]]
         assert changes == [(KEY, 7, True), (KEY, None, False)]
         now_s = asyncio.get_running_loop().time()
-        assert all(now_s - 5 < change.at_s <= now_s for change in world.archive.changes()[-2:])
+        assert all(began_s <= change.at_s <= now_s for change in world.archive.changes()[-2:])
 
     world.run(story())
 
@@ -151,11 +181,10 @@ def test_during_an_outage_nothing_arrives_and_after_it_everything_does(world: Wo
     async def story() -> None:
         await world.put("n1", b"before")
         world.archive.way("n1").faults.outage = outage
-        with pytest.raises(BotoCoreError):
-            await world.put("n1", b"meanwhile")
-        assert (await world.archive.try_way("n1", 0.1)).result == seen
+        await world.put_unanswered(b"meanwhile")
+        assert (await world.archive.try_way("n1", 0.1 if seen == "stalled" else WAIT_S)).result == seen
         assert await world.body("n2") == b"before"
-        assert (await world.archive.try_way("n2", 2.0)).result == "answered"
+        assert (await world.archive.try_way("n2", WAIT_S)).result == "answered"
         world.heal()
         await world.put("n1", b"after")
         assert await world.body("n2") == b"after"
@@ -165,9 +194,10 @@ def test_during_an_outage_nothing_arrives_and_after_it_everything_does(world: Wo
 
 def test_a_request_that_waits_in_a_silent_outage_ends_with_it(world: World) -> None:
     async def story() -> None:
+        await until(lambda: not world.is_hanging())
         world.archive.way("n1").faults.outage = "silent"
-        asked = asyncio.create_task(world.archive.try_way("n1", 5.0))
-        await asyncio.sleep(0.1)
+        asked = asyncio.create_task(world.archive.try_way("n1", WAIT_S))
+        await until(world.is_hanging)
         world.heal()
         assert (await asked).result == "broken"
 
@@ -178,7 +208,7 @@ def test_a_slow_way_takes_as_long_as_it_should_and_throttling_does_nothing(world
     async def story() -> None:
         way = world.archive.way("n1")
         way.faults.slow_s = 0.15
-        crossing = await world.archive.try_way("n1", 5.0)
+        crossing = await world.archive.try_way("n1", WAIT_S)
         assert crossing.result == "answered" and crossing.took_ms >= 150
         way.faults = WayFaults(throttle=1.0)
         with pytest.raises(ClientError, match="SlowDown"):
@@ -194,8 +224,7 @@ def test_a_write_whose_answer_is_lost_is_done(world: World) -> None:
         way = world.archive.way("n1")
         way.faults.lose = 1.0
         for number in range(4):  # some connections break, the others stay silent
-            with pytest.raises(BotoCoreError):
-                await world.put("n1", b"%d" % number)
+            await world.put_unanswered(b"%d" % number)
             assert await world.body() == b"%d" % number
         assert way.done["lose"] == 4
 
@@ -219,7 +248,7 @@ def test_a_request_whose_answer_is_lost_fails_when_the_fault_ends(
         monkeypatch.setattr(proxy, "_ask", ask_until_healed)
         for _ in range(6):
             way.faults.lose = 1.0
-            assert (await world.archive.try_way("n1", 5.0)).result == "broken"
+            assert (await world.archive.try_way("n1", WAIT_S)).result == "broken"
 
     world.run(story())
 
@@ -252,15 +281,9 @@ def test_a_read_that_is_cut_never_passes_for_a_whole_one(world: World) -> None:
 
 def test_a_late_write_arrives_after_a_later_one(world: World) -> None:
     async def story() -> None:
-        way = world.archive.way("n1")
-        way.faults.late, way.faults.late_s = 1.0, 1.2
-        with pytest.raises(BotoCoreError):
-            await world.put("n1", b"old", generation=1)
-        way.faults.late = 0.0
-        assert world.archive.late == 1
-        await world.put("n1", b"new", generation=2)
-        assert await world.body() == b"new"
-        await world.nothing_is_late()
+        async with world.late_put(b"old", generation=1):
+            await world.put("n1", b"new", generation=2)
+            assert await world.body() == b"new"
         assert await world.body() == b"old"
         assert [change.generation for change in world.archive.changes()[-2:]] == [2, 1]
 
@@ -270,13 +293,8 @@ def test_a_late_write_arrives_after_a_later_one(world: World) -> None:
 def test_a_late_write_with_a_condition_does_not_undo_a_later_one(world: World) -> None:
     async def story() -> None:
         first = await world.put("n1", b"first")
-        way = world.archive.way("n1")
-        way.faults.late, way.faults.late_s = 1.0, 0.3
-        with pytest.raises(BotoCoreError):
-            await world.put("n1", b"old", IfMatch=first["ETag"])
-        way.faults.late = 0.0
-        await world.put("n1", b"new", IfMatch=first["ETag"])
-        await world.nothing_is_late()
+        async with world.late_put(b"old", IfMatch=first["ETag"]):
+            await world.put("n1", b"new", IfMatch=first["ETag"])
         assert await world.body() == b"new"
 
     world.run(story())

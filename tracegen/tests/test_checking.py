@@ -4,6 +4,7 @@ import asyncio
 import os
 import sys
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -30,7 +31,15 @@ def test_a_checker_that_does_not_end_is_stopped_and_has_accepted_nothing(
     monkeypatch.setattr(checking, "STOP_S", 0.5)
     places = RunPlaces(tmp_path)
     places.verdict.write_text(ACCEPTED)  # an earlier one
-    checker_is(monkeypatch, tmp_path, f'echo $$ > "$4/pid"; {reaction}exec sleep 600')
+    checker_is(monkeypatch, tmp_path, f'{reaction}echo $$ > "$4/pid"; echo ready; exec sleep 600')
+    start = asyncio.create_subprocess_exec
+
+    async def start_and_wait(*command: str, **options: Any) -> asyncio.subprocess.Process:
+        process = await start(*command, **options)
+        assert process.stdout is not None and await process.stdout.readline()
+        return process
+
+    monkeypatch.setattr(asyncio, "create_subprocess_exec", start_and_wait)
     with pytest.raises(HarnessError, match=r"has no verdict on .* after 0\.5 s"):
         asyncio.run(checking.verify(places))
     assert not places.verdict.exists()

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from impl.tests.waiting import run_in_idle_time
 from tracegen.fault_spec import NEMESES, FaultSpec
 from tracegen.history import Recorder, RunClock
 from tracegen.nemesis.inject import Injection, inject
@@ -33,7 +34,7 @@ async def strike(
     root: Path,
     meanwhile: Callable[[ProcessCluster], Coroutine[Any, Any, None]] | None = None,
 ) -> Injection:
-    recorder = Recorder(root / "history.ndjson", RunClock())
+    recorder = Recorder(root / "history.ndjson", RunClock(asyncio.get_running_loop().time, 0))
     other = asyncio.create_task(meanwhile(cluster)) if meanwhile else None
     injection, problem = await inject(fault, cluster, recorder, nobody)
     if other is not None:
@@ -78,7 +79,7 @@ def test_a_fault_is_seen_to_bite_and_heals(fault: PlannedFault, tmp_path: Path) 
             assert injection.end_us - injection.start_us >= fault.spec.for_s * 0.9e6
             assert await all_is_well(cluster)
 
-    asyncio.run(scene())
+    run_in_idle_time(scene())
 
 
 def test_dropped_connections_are_seen_to_be_reset(tmp_path: Path) -> None:
@@ -88,7 +89,7 @@ def test_dropped_connections_are_seen_to_be_reset(tmp_path: Path) -> None:
             assert injection.bit, injection.probe
             assert injection.probe.startswith("1 connections of nodes reset")
 
-    asyncio.run(scene())
+    run_in_idle_time(scene())
 
 
 def test_dropping_connections_where_there_are_none_does_not_bite(tmp_path: Path) -> None:
@@ -96,7 +97,7 @@ def test_dropping_connections_where_there_are_none_does_not_bite(tmp_path: Path)
         async with stub_cluster(tmp_path) as cluster:
             assert not (await strike(cluster, planned("drop"), tmp_path)).bit
 
-    asyncio.run(scene())
+    run_in_idle_time(scene())
 
 
 async def resume(cluster: ProcessCluster) -> None:
@@ -138,7 +139,7 @@ def test_a_fault_that_is_not_what_it_should_be_is_seen_not_to_bite(
         async with stub_cluster(tmp_path) as cluster:
             assert not (await strike(cluster, fault, tmp_path, meanwhile)).bit
 
-    asyncio.run(scene())
+    run_in_idle_time(scene())
 
 
 def test_a_partition_from_a_dead_node_is_not_taken_for_one(tmp_path: Path) -> None:
@@ -149,7 +150,7 @@ def test_a_partition_from_a_dead_node_is_not_taken_for_one(tmp_path: Path) -> No
             assert not injection.bit
             assert "not every node runs" in injection.probe
 
-    asyncio.run(scene())
+    run_in_idle_time(scene())
 
 
 def test_a_kill_of_a_node_that_is_gone_does_not_bite(tmp_path: Path) -> None:
@@ -160,13 +161,13 @@ def test_a_kill_of_a_node_that_is_gone_does_not_bite(tmp_path: Path) -> None:
             assert not injection.bit
             assert "n1 is gone" in injection.probe
 
-    asyncio.run(scene())
+    run_in_idle_time(scene())
 
 
 def test_a_strike_in_mid_write_waits_for_a_write(tmp_path: Path) -> None:
     async def scene() -> None:
         async with stub_cluster(tmp_path) as cluster:
-            recorder = Recorder(tmp_path / "history.ndjson", RunClock())
+            recorder = Recorder(tmp_path / "history.ndjson", RunClock(asyncio.get_running_loop().time, 0))
 
             async def write_later() -> None:
                 await asyncio.sleep(0.15)
@@ -179,7 +180,7 @@ def test_a_strike_in_mid_write_waits_for_a_write(tmp_path: Path) -> None:
             assert injection.start_us >= 150_000
             recorder.close()
 
-    asyncio.run(scene())
+    run_in_idle_time(scene())
 
 
 def test_every_nemesis_that_a_scenario_may_name_exists() -> None:

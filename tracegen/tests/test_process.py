@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from impl.tests.waiting import WAIT_S, until
 from tracegen.errors import HarnessError
 from tracegen.tests.stub import stub_cluster
 
@@ -37,10 +38,10 @@ def test_a_node_can_be_killed_and_comes_back_on_its_own_port(tmp_path: Path) -> 
             assert cluster.state("n1") == "running"
             assert await cluster.kill("n1") == -signal.SIGKILL
             assert cluster.state("n1") == "gone"
-            assert (await cluster.try_link("n2", "n1", 0.5)).result == "broken"
+            assert (await cluster.try_link("n2", "n1", WAIT_S)).result == "broken"
             assert cluster.unexpected_deaths() == []
             await cluster.start_node("n1")
-            assert (await cluster.try_link("n2", "n1", 0.5)).result == "answered"
+            assert (await cluster.try_link("n2", "n1", WAIT_S)).result == "answered"
 
     asyncio.run(scene())
 
@@ -49,11 +50,10 @@ def test_a_paused_node_is_seen_paused_and_its_links_stall(tmp_path: Path) -> Non
     async def scene() -> None:
         async with stub_cluster(tmp_path) as cluster:
             cluster.pause("n1")
-            await asyncio.sleep(0.02)
-            assert cluster.state("n1") == "paused"
+            await until(lambda: cluster.state("n1") == "paused")
             assert (await cluster.try_link("n2", "n1", 0.15)).result == "stalled"
             cluster.resume("n1")
-            assert (await cluster.try_link("n2", "n1", 2.0)).result == "answered"
+            assert (await cluster.try_link("n2", "n1", WAIT_S)).result == "answered"
 
     asyncio.run(scene())
 

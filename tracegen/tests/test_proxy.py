@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 import pytest
 
+from impl.tests.waiting import run_in_idle_time
 from tracegen.backend.proxy import HELD_BYTES_MAX, LoopbackWire, Proxy
 
 SOON_S = 0.05
@@ -70,7 +71,7 @@ def test_an_open_wire_passes_bytes_both_ways_and_counts_them() -> None:
             assert node.there.passed_bytes == node.back.passed_bytes == 300_000
             writer.close()
 
-    asyncio.run(scene())
+    run_in_idle_time(scene())
 
 
 def test_an_end_of_stream_is_passed_on() -> None:
@@ -82,7 +83,7 @@ def test_an_end_of_stream_is_passed_on() -> None:
             assert await reader.read() == b"last words"
             writer.close()
 
-    asyncio.run(scene())
+    run_in_idle_time(scene())
 
 
 def test_a_cut_resets_connections_and_refuses_new_ones_until_it_is_open_again() -> None:
@@ -105,7 +106,7 @@ def test_a_cut_resets_connections_and_refuses_new_ones_until_it_is_open_again() 
             assert await last.readexactly(1) == b"c"
             last_writer.close()
 
-    asyncio.run(scene())
+    run_in_idle_time(scene())
 
 
 def test_a_cut_the_other_way_leaves_connections_that_this_side_made() -> None:
@@ -117,7 +118,7 @@ def test_a_cut_the_other_way_leaves_connections_that_this_side_made() -> None:
             assert await reader.readexactly(1) == b"a"
             writer.close()
 
-    asyncio.run(scene())
+    run_in_idle_time(scene())
 
 
 def test_a_stall_holds_bytes_back_without_a_word_and_an_open_wire_delivers_them_in_order() -> None:
@@ -134,7 +135,7 @@ def test_a_stall_holds_bytes_back_without_a_word_and_an_open_wire_delivers_them_
             assert await reader.readexactly(7) == b"one two"
             writer.close()
 
-    asyncio.run(scene())
+    run_in_idle_time(scene())
 
 
 def test_a_stall_one_way_lets_requests_through_and_holds_their_answers() -> None:
@@ -148,7 +149,7 @@ def test_a_stall_one_way_lets_requests_through_and_holds_their_answers() -> None
             assert (node.there.passed_bytes, node.back.passed_bytes) == (8, 0)
             writer.close()
 
-    asyncio.run(scene())
+    run_in_idle_time(scene())
 
 
 def test_a_stalled_wire_holds_a_bounded_amount() -> None:
@@ -165,7 +166,7 @@ def test_a_stalled_wire_holds_a_bounded_amount() -> None:
             assert pipe._held_bytes < 2 * HELD_BYTES_MAX
             writer.transport.abort()
 
-    asyncio.run(scene())
+    run_in_idle_time(scene())
 
 
 def test_a_delay_is_at_least_kept_and_keeps_the_order() -> None:
@@ -187,7 +188,7 @@ def test_a_delay_is_at_least_kept_and_keeps_the_order() -> None:
             assert clock() - start_s < 0.08
             writer.close()
 
-    asyncio.run(scene())
+    run_in_idle_time(scene())
 
 
 def test_dropping_connections_says_how_many_there_were_and_new_ones_work() -> None:
@@ -207,7 +208,7 @@ def test_dropping_connections_says_how_many_there_were_and_new_ones_work() -> No
             assert await reader.readexactly(1) == b"b"
             writer.close()
 
-    asyncio.run(scene())
+    run_in_idle_time(scene())
 
 
 def test_a_target_that_does_not_listen_looks_like_a_broken_connection() -> None:
@@ -222,4 +223,4 @@ def test_a_target_that_does_not_listen_looks_like_a_broken_connection() -> None:
         writer.close()
         proxy.close()
 
-    asyncio.run(scene())
+    run_in_idle_time(scene())

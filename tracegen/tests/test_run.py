@@ -90,7 +90,8 @@ def test_an_object_that_nobody_can_read_any_more_is_a_problem_of_the_run(
 ) -> None:
     monkeypatch.setattr(final, "PATIENCE_S", 0.2)
     monkeypatch.setenv("AMBERIO_STUB_READ", "500")
-    report = run_on_stubs(scenario_of(), tmp_path)
+    workload = dataclasses.replace(scenario_of().workload, deadline_s=30.0)  # the one final read must not time out
+    report = run_on_stubs(scenario_of(workload=workload), tmp_path)
     for node in ("n1", "n2"):
         lost = f"{node} does not answer after all faults are healed: get small/k000: status 500"
         assert lost in report.problems

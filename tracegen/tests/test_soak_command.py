@@ -12,6 +12,7 @@ from typing import Any, Final
 import pytest
 from typer.testing import CliRunner
 
+from impl.tests.waiting import run_in_idle_time
 from tracegen.checking import Checked, Verdict
 from tracegen.cli import app
 from tracegen.errors import HarnessError
@@ -109,6 +110,6 @@ def test_nothing_is_left_of_a_run_that_is_interrupted(tmp_path: Path, monkeypatc
             pass
 
     with pytest.raises(TimeoutError):
-        asyncio.run(asyncio.wait_for(follow(), 0.1))  # which cancels it, as Ctrl-C does
+        run_in_idle_time(asyncio.wait_for(follow(), 0.1))  # which cancels it, as Ctrl-C does
     assert runs.made == 1
     assert list(tmp_path.iterdir()) == []
