@@ -129,7 +129,7 @@ def in_own_server(nodes: S3Nodes) -> Iterator[Opened]:
         endpoint_url=f"http://127.0.0.1:{nodes.ports['n1']}",
         access_key_id="AKIAALICE",
         secret_access_key=KEYS["AKIAALICE"],
-        read_s=5,
+        read_s=30,
     )
     with asyncio.Runner() as runner:
         archive = runner.run(open_s3(settings, RealClock(), RealRandom(), Limits()))  # no part is below 5 MiB there
@@ -152,7 +152,7 @@ def bucket_of(archive: RemoteArchive) -> str:
 
 
 def s3_settings(moto: Moto, bucket: str) -> S3Settings:
-    return S3Settings(bucket, endpoint_url=moto.url, access_key_id="key", secret_access_key="secret", read_s=5)
+    return S3Settings(bucket, endpoint_url=moto.url, access_key_id="key", secret_access_key="secret", read_s=30)
 
 
 KINDS = ("directory", "forgetful directory", "simulated", "troubled", "s3")

@@ -10,17 +10,19 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
+from impl.model import slot_of
 from tracegen.backend.spawning import free_ports
 
 SECRET = "integration-secret"
 START_S = 60.0
 STOP_S = 60.0
+WAIT_S = 60.0
 BLOBS = "/_/api/v1/blobs"
 
 
@@ -152,7 +154,7 @@ class Nodes:
         target: str,
         body: bytes | Iterator[bytes] | None = None,
         headers: Mapping[str, str] | None = None,
-        timeout_s: float = 15.0,
+        timeout_s: float = WAIT_S,
     ) -> Reply:
         """Send one request on a new connection."""
         connection = http.client.HTTPConnection("127.0.0.1", self.ports[node], timeout=timeout_s)
@@ -209,6 +211,22 @@ class Nodes:
         reply = self.ask(self.names[0], "GET", f"/_/api/v1/slots/resolve?path={quote(path)}")
         return list(reply.json["replicas"])
 
+    def record(self, node: str, path: str) -> Any:
+        """What a node itself has accepted for a path, or None. For clusters with the default number of slots."""
+        reply = self.ask_as_node(node, "GET", f"/internal/v1/slots/{slot_of(path)}/heads/{quote(path)}")
+        if reply.status == 404:
+            return None
+        return {name: reply.json[name] for name in ("accepted", "generation", "digest", "kind")}
+
+    def wait_until_replicated(self, *paths: str) -> None:
+        """Wait until all running nodes have the last write of each path: a client waits only for a quorum."""
+
+        def is_replicated(path: str) -> bool:
+            first, *others = (self.record(node, path) for node in self._processes)
+            return first is not None and all(other == first for other in others)
+
+        wait_until(lambda: all(map(is_replicated, paths)), f"a node lacks one of {paths}")
+
     def _answers(self, node: str) -> bool:
         try:
             health = self.ask(node, "GET", "/_/api/v1/healthz", timeout_s=2)
@@ -240,12 +258,23 @@ def running(nodes: Nodes) -> Iterator[Nodes]:
         nodes.close()
 
 
-def wait_until(condition: Callable[[], bool], timeout_s: float = 60.0) -> None:
-    """Wait until the condition is true; fail after `timeout_s`."""
+def wait_until(
+    condition: Callable[[], object], failure: str = "it did not become true", *, timeout_s: float = WAIT_S
+) -> None:
+    """Wait until the condition is true; after `timeout_s`, raise AssertionError with the text `failure`."""
     end_s = time.monotonic() + timeout_s
     while not condition():
-        assert time.monotonic() < end_s, "it did not become true in time"
+        assert time.monotonic() < end_s, f"after {timeout_s:g} s: {failure}"
         time.sleep(0.02)
+
+
+def read_files(directory: Path, pattern: str = "**/*") -> dict[Path, bytes]:
+    """The contents of the matching files, except those that a running node renames or deletes meanwhile."""
+    contents = {}
+    for file in filter(Path.is_file, directory.glob(pattern)):
+        with suppress(FileNotFoundError):
+            contents[file] = file.read_bytes()
+    return contents
 
 
 def blob(path: str) -> str:

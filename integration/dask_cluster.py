@@ -5,14 +5,14 @@ import os
 import subprocess
 import sys
 import threading
-import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
 from distributed import Client
 
-START_S = 60.0
+from integration.cluster import wait_until
+
 STOP_S = 20.0
 
 
@@ -28,7 +28,7 @@ class Farm:
         )
         self.workers: dict[str, subprocess.Popen[bytes]] = {}
         try:
-            until("the scheduler listens", lambda: about.is_file() and about.stat().st_size > 0)
+            wait_until(lambda: about.is_file() and about.stat().st_size > 0)
             self.address = str(json.loads(about.read_text())["address"])
             self.client = Client(self.address, set_as_default=False)
         except BaseException:
@@ -42,7 +42,7 @@ class Farm:
                 *("worker", self.address, "--host", "127.0.0.1", "--name", name, "--nthreads", "1"),
                 *("--no-nanny", "--no-dashboard", "--local-directory", str(self._folder / name)),
             )
-        until(f"{names} are there", lambda: set(names) <= self.alive())
+        wait_until(lambda: set(names) <= self.alive())
 
     def alive(self) -> set[str]:
         """The workers that the scheduler knows."""
@@ -63,7 +63,7 @@ class Farm:
         had: list[tuple[str, ...]] = []
 
         def watch() -> None:
-            until("all workers are at work", lambda: self.busy().keys() == self.workers.keys())
+            wait_until(lambda: self.busy().keys() == self.workers.keys())
             had.append(self.busy()[name])
             self.kill(name)
 
@@ -72,7 +72,7 @@ class Farm:
         yield
         watching.join()
         assert had and had[0], f"{name} had nothing to do when it was killed"
-        assert name not in self.alive()
+        wait_until(lambda: name not in self.alive())
 
     def stop(self) -> None:
         self.client.close()
@@ -84,14 +84,6 @@ class Farm:
         with (self._folder / "log").open("ab") as log:
             command = [sys.executable, "-m", "dask", *arguments]
             return subprocess.Popen(command, cwd=self._folder, env=self._environment, stdout=log, stderr=log)
-
-
-def until(what: str, is_so: Callable[[], bool]) -> None:
-    """Wait until the condition is true; fail after START_S."""
-    deadline = time.monotonic() + START_S
-    while not is_so():
-        assert time.monotonic() < deadline, f"not so after {START_S:g} s: {what}"
-        time.sleep(0.02)
 
 
 @contextmanager

@@ -12,7 +12,7 @@ from integration.administered import Administered
 from integration.cluster import wait_until
 from integration.s3_cluster import S3Nodes
 
-BRISK = {"ship_every_s": 0.05, "lease_s": 1, "trim_after_s": 0.1, "fanout": 3, "timeout_s": 2, "hot_bytes": 100_000}
+BRISK = {"ship_every_s": 0.05, "lease_s": 1, "trim_after_s": 0.1, "fanout": 3, "hot_bytes": 100_000}
 """So that a test of some seconds is shipped, trimmed, compacted and purged."""
 
 

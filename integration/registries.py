@@ -14,7 +14,7 @@ from impl.cluster.registry.settings import EtcdSettings, RedisSettings
 from integration.packages import need
 from tracegen.backend.spawning import free_ports
 
-START_S = 20.0
+START_S = 60.0
 STOP_S = 20.0
 USER, PASSWORD = "amberio", "let-us-in-please"
 

@@ -13,7 +13,7 @@ import boto3.session
 import botocore.config
 import botocore.exceptions
 
-from integration.cluster import Nodes
+from integration.cluster import WAIT_S, Nodes
 
 KEYS = {"AKIAALICE": "alice-secret-0123456789", "AKIABOB": "bob-secret-0123456789"}
 
@@ -44,7 +44,7 @@ class S3Nodes(Nodes):
         """A boto3 client for one node, with path-style addressing and no retries."""
         settings: dict[str, Any] = {
             "s3": {"addressing_style": "path"},
-            "read_timeout": 15,
+            "read_timeout": WAIT_S,
             "retries": {"total_max_attempts": 1},
         } | config
         with _making:

@@ -91,6 +91,7 @@ def test_a_node_that_hears_no_other_still_reports_and_audits_but_changes_nothing
 def test_a_cluster_is_verified_under_load_and_a_forged_event_is_refused(nodes: Administered, tmp_path: Path) -> None:
     for body in (b"1", b"2"):
         nodes.put("n1", "forged", body)
+    nodes.wait_until_replicated("forged")
     numbers, run = itertools.count(), tmp_path / "run"
 
     def write_until_copied() -> None:

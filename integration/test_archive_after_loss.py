@@ -55,7 +55,7 @@ def test_what_was_read_of_imported_objects_is_collected_also_where_their_slots_a
     with running(second := Importing(tmp_path / "second", 2, healing=healing, replication={"factor": 1})):
         second.until_imported()
         assert [second.get(node, "bucket/key").body for node in second.names] == [BODY, BODY]
-        wait_until(lambda: not second.has_parts(), 30)
+        wait_until(lambda: not second.has_parts())
 
 
 def test_what_was_read_of_imported_objects_is_evicted_and_read_again(tmp_path: Path) -> None:
@@ -65,7 +65,7 @@ def test_what_was_read_of_imported_objects_is_evicted_and_read_again(tmp_path: P
         second.until_imported()
         for _ in range(2):
             assert second.get("n1", "bucket/key").body == BODY
-            wait_until(lambda: not second.has_parts(), 30)
+            wait_until(lambda: not second.has_parts())
 
 
 def test_a_node_that_only_reads_reports_that_the_archive_is_away(tmp_path: Path) -> None:

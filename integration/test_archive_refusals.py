@@ -9,9 +9,9 @@ import pytest
 from impl import metrics
 from impl.tests.moved import assert_moved
 from integration import moto_server
-from integration.cluster import Nodes, blob, running
+from integration.cluster import Nodes, blob, running, wait_until
 from integration.moto_server import Fault
-from integration.tiered import body_in_archive, tiered, until
+from integration.tiered import body_in_archive, tiered, until_shipped
 
 pytestmark = pytest.mark.deep
 
@@ -36,8 +36,9 @@ def test_an_object_that_the_archive_refuses_for_ever_stops_no_other_write(tmp_pa
         with running(nodes):
             assert nodes.ask("n1", "PUT", "/bucket").status == 200
             for name in ("a", "b//c"):
+                until_shipped(nodes)  # or the write may be refused for the lag
                 assert nodes.ask("n1", "PUT", f"/bucket/private/{name}", b"kept").status == 200
-            until(lambda: (state()["set_aside"], state()["pending"]) == (2, 0), "it is not set aside")
+            wait_until(lambda: (state()["set_aside"], state()["pending"]) == (2, 0), "it is not set aside")
             nodes.kill("n1")
             nodes.start("n1")
             assert (state()["set_aside"], state()["pending"], state()["oldest_s"]) == (2, 0, 0.0)
@@ -46,7 +47,7 @@ def test_an_object_that_the_archive_refuses_for_ever_stops_no_other_write(tmp_pa
             assert [item["path"] for item in rest] == ["bucket/private/b//c"]
             assert "403" in state()["refused"][0]["reason"]
             assert nodes.put("n1", "bucket/public", b"new").status == 201
-            until(lambda: body_in_archive(moto, nodes, "bucket/public") == b"new", "the others are not shipped")
+            wait_until(lambda: body_in_archive(moto, nodes, "bucket/public") == b"new", "the others are not shipped")
 
             retried = nodes.ask("n1", "POST", f"{STATE}/retry/bucket/private/a")
             assert retried.status == 502 and state()["set_aside"] == 2
@@ -93,7 +94,7 @@ def test_a_repeated_completion_waits_for_the_archive_even_if_its_upload_is_gone(
             assert nodes.ask("n1", "DELETE", upload).status == 204
             assert nodes.ask("n1", "POST", upload, document).status == 503
             moto.trouble = lambda _: None
-            until(lambda: nodes.ask("n1", "POST", upload, document).status == 200, "it is never acknowledged")
+            wait_until(lambda: nodes.ask("n1", "POST", upload, document).status == 200, "it is never acknowledged")
             assert body_in_archive(moto, nodes, "bucket/key") == b"part"
 
 
@@ -109,13 +110,14 @@ def test_a_key_that_no_archive_takes_is_refused_when_it_is_written(tmp_path: Pat
             assert f"shorten the key by {1024 - longest} bytes".encode() in reply.body
             assert nodes.ask("n1", "PUT", f"/bucket/{'k' * (longest + 1)}", b"x").status == 400
             assert nodes.ask("n1", "PUT", f"/bucket/{'k' * longest}", b"x").status == 200
+            until_shipped(nodes)  # or the next write may be refused for the lag
             begun = nodes.ask("n1", "POST", f"/bucket/{'k' * (longest + 1)}?uploads", b"")
             assert begun.status == 400 and b"<Code>KeyTooLongError</Code>" in begun.body
             assert nodes.ask("n1", "POST", f"/bucket/{'k' * longest}?uploads", b"").status == 200
             assert nodes.ask("n1", "DELETE", f"/bucket/{'k' * 1024}").status == 204, "deletes always pass"
             native = nodes.put("n1", "bucket/" + "k" * 1017, b"x")
             assert (native.status, native.code) == (400, "KeyTooLong")
-            until(lambda: nodes.pending("n1") == 0, "it is not shipped")
+            wait_until(lambda: nodes.pending("n1") == 0, "it is not shipped")
             assert nodes.ask("n1", "GET", STATE).json["set_aside"] == 0
             assert nodes.ask("n1", "GET", blob("bucket/" + "k" * longest)).body == b"x"
 
@@ -137,17 +139,17 @@ def test_a_node_starts_and_serves_without_its_archive_and_ships_when_that_is_bac
         return reply.status, reply.json["status"], reply.json.get("archive")
 
     with running(nodes):
-        until(lambda: health() == (200, "degraded", "away"), "its health does not show it")
+        wait_until(lambda: health() == (200, "degraded", "away"), "its health does not show it")
         assert nodes.put("n1", "a", b"waits").status == 201 and nodes.get("n1", "a").body == b"waits"
         assert "no directory" in nodes.ask("n1", "GET", STATE).json["trouble"]
         assert b"amberio_archive_up 0.0" in nodes.ask("n1", "GET", "/_metrics").body
         (tmp_path / "mount").mkdir()
-        until(lambda: health() == (200, "ok", None), "it does not see that the archive is back")
-        until(lambda: nodes.ask("n1", "GET", STATE).json["pending"] == 0, "nothing is shipped")
+        wait_until(lambda: health() == (200, "ok", None), "it does not see that the archive is back")
+        wait_until(lambda: nodes.ask("n1", "GET", STATE).json["pending"] == 0, "nothing is shipped")
         nodes.kill("n1")
         (tmp_path / "mount").rename(tmp_path / "elsewhere")
         (tmp_path / "mount").mkdir()
         nodes.start("n1")
         assert nodes.put("n1", "b", b"waits").status == 201
-        until(lambda: health() == (200, "degraded", "away"), "an empty mount point is taken for the archive")
+        wait_until(lambda: health() == (200, "degraded", "away"), "an empty mount point is taken for the archive")
         assert list((tmp_path / "mount").iterdir()) == []

@@ -6,6 +6,7 @@ import itertools
 import threading
 from collections.abc import Iterator
 from dataclasses import replace
+from threading import Event
 from typing import Any
 
 import botocore.httpsession
@@ -27,6 +28,7 @@ from impl.errors import (
     NotInArchive,
 )
 from impl.tests.moved import assert_moved
+from impl.tests.waiting import WAIT_S, until
 from integration.archives import bucket_of, open_moto, s3_settings
 from integration.moto_server import Fault, Moto, running
 from tracegen.backend.spawning import free_ports
@@ -218,14 +220,26 @@ def test_a_completion_that_says_200_and_means_500_is_a_failure(moto: Moto) -> No
     asyncio.run(story())
 
 
+def hold_requests(moto: Moto, query: str = "") -> Event:
+    """Keep requests with this text in their query waiting in the server, until the event is set."""
+    released = Event()
+
+    def hold(environ: dict[str, Any]) -> None:
+        if query in environ["QUERY_STRING"]:
+            released.wait(WAIT_S)
+
+    moto.trouble = hold
+    return released
+
+
 def test_a_large_put_that_is_given_up_leaves_no_upload(moto: Moto) -> None:
     async def story() -> None:
         archive = await open_moto(moto, ONCE)
-        moto.hold_s = 0.05
+        released = hold_requests(moto, "partNumber=2")
         putting = asyncio.ensure_future(archive.put("a", LARGE))
-        while not any("partNumber=2" in seen for seen in moto.seen):  # noqa: ASYNC110 # the server sends no signal
-            await asyncio.sleep(0.01)
+        await until(lambda: any("partNumber=2" in seen for seen in moto.seen))
         putting.cancel()
+        released.set()
         with pytest.raises(asyncio.CancelledError):
             await putting
         await archive.close()
@@ -339,11 +353,12 @@ def test_no_more_requests_are_under_way_than_there_are_threads(moto: Moto) -> No
 def test_threads_that_nobody_waits_for_any_more_count_too(moto: Moto) -> None:
     async def story() -> None:
         archive = await open_moto(moto, replace(ONCE, in_flight_max=2, attempt_s=0.05))
-        moto.hold_s = 0.3
+        released = hold_requests(moto)
         moto.most = 0
         answers = await asyncio.gather(
             *(archive.put(f"k{number}", b"body") for number in range(8)), return_exceptions=True
         )
+        released.set()
         assert all(isinstance(answer, ArchiveUnavailable) for answer in answers)
         await archive.close()
         assert moto.most <= 2

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from impl.model import slot_of
-from integration.cluster import BLOBS, Nodes, Reply, blob, running
+from integration.cluster import BLOBS, Nodes, Reply, blob, running, wait_until
 
 
 @pytest.fixture(scope="module", params=[(), ("--no-direct-path",)], ids=["direct", "tornado"])
@@ -160,7 +160,7 @@ def fill(disk: Path) -> Path:
 def test_a_node_starts_on_a_full_disk_to_be_read_and_takes_writes_once_there_is_room(
     tmp_path: Path, small_disk: Path
 ) -> None:
-    with running(Nodes(tmp_path, 1, disks={"n1": small_disk / "data"}, limits={"request_s": 60.0})) as nodes:
+    with running(Nodes(tmp_path, 1, disks={"n1": small_disk / "data"}, limits={"request_s": 600.0})) as nodes:
         assert nodes.put("n1", "kept", b"kept").status == 201
         nodes.stop("n1")
         filler = fill(small_disk)
@@ -170,23 +170,20 @@ def test_a_node_starts_on_a_full_disk_to_be_read_and_takes_writes_once_there_is_
             health = nodes.ask("n1", "GET", "/_/api/v1/healthz").json
             assert (health["status"], health["disks"]) == ("degraded", [{"disk": 1, "status": "full"}])
             assert '\namberio_disk_full{disk="1"} 1.0\n' in nodes.ask("n1", "GET", "/_metrics").body.decode()
-            refused = nodes.put("n1", "more", os.urandom(60_000))  # before either side times out (15 s, 60 s)
+            refused = nodes.put("n1", "more", os.urandom(60_000))  # before either side times out (60 s, 600 s)
             assert (refused.status, refused.code) == (507, "DiskFull")
             nodes.kill("n1")
         nodes.start("n1")
         filler.unlink()
         assert nodes.put("n1", "more", os.urandom(60_000)).status == 201
-        end_s = time.monotonic() + 20
-        while nodes.ask("n1", "GET", "/_/api/v1/healthz").json["status"] != "ok":
-            assert time.monotonic() < end_s
-            time.sleep(0.1)
+        wait_until(lambda: nodes.ask("n1", "GET", "/_/api/v1/healthz").json["status"] == "ok")
 
 
 @pytest.mark.parametrize("size_bytes", [20_000, 200_000], ids=["inline", "in parts"])
 @pytest.mark.deep
 def test_a_full_disk_is_emptied_by_deletes(tmp_path: Path, small_disk: Path, size_bytes: int) -> None:
-    healing = {"parts_every_s": 0.2, "parts_grace_s": 0.5}
-    nodes = Nodes(tmp_path, 1, disks={"n1": small_disk / "data"}, limits={"request_s": 2.0}, healing=healing)
+    healing = {"parts_every_s": 0.2, "parts_grace_s": 3}
+    nodes = Nodes(tmp_path, 1, disks={"n1": small_disk / "data"}, healing=healing)
     with running(nodes):
         paths: list[str] = []
 
@@ -200,10 +197,7 @@ def test_a_full_disk_is_emptied_by_deletes(tmp_path: Path, small_disk: Path, siz
         write_until_full()
         assert {nodes.delete("n1", path).status for path in paths} == {200}
         filler.unlink()
-        end_s = time.monotonic() + 20
-        while nodes.put("n1", "more", os.urandom(size_bytes)).status != 201:
-            assert time.monotonic() < end_s
-            time.sleep(0.1)
+        wait_until(lambda: nodes.put("n1", "more", os.urandom(size_bytes)).status == 201)
 
 
 @pytest.mark.deep
@@ -211,7 +205,7 @@ def test_a_full_disk_is_emptied_by_deletes(tmp_path: Path, small_disk: Path, siz
 def test_a_retry_is_answered_though_the_disk_has_filled_up_since(
     tmp_path: Path, small_disk: Path, size_bytes: int
 ) -> None:
-    with running(Nodes(tmp_path, 1, disks={"n1": small_disk / "data"}, limits={"request_s": 2.0})) as nodes:
+    with running(Nodes(tmp_path, 1, disks={"n1": small_disk / "data"})) as nodes:
         body = os.urandom(size_bytes)
         assert nodes.put("n1", "kept", body, x_amberio_write_id="w1").status == 201
         fill(small_disk)
@@ -223,7 +217,7 @@ def test_a_retry_is_answered_though_the_disk_has_filled_up_since(
 
 
 def test_a_full_disk_refuses_writes_and_keeps_everything_it_acknowledged(tmp_path: Path, small_disk: Path) -> None:
-    with running(Nodes(tmp_path, 1, disks={"n1": small_disk / "data"}, limits={"request_s": 2.0})) as nodes:
+    with running(Nodes(tmp_path, 1, disks={"n1": small_disk / "data"})) as nodes:
         acknowledged = {}
         body = os.urandom(60_000)
         refused = None

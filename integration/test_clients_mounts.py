@@ -89,7 +89,7 @@ def await_uploads(client: Any, bucket: str, expected: dict[str, str]) -> None:
         return {key: md5 for key, md5 in digests(client, bucket).items() if key[-1] != "/"}
 
     with suppress(AssertionError):  # the next line says what differs
-        wait_until(lambda: files() == expected, UPLOADS_S)
+        wait_until(lambda: files() == expected, timeout_s=UPLOADS_S)
     assert_same(files(), expected)
 
 

@@ -38,7 +38,7 @@ from tracegen.backend.spawning import free_ports
 
 pytestmark = pytest.mark.clients
 
-START_S = 20.0
+START_S = 60.0
 
 
 def environment(url: str) -> dict[str, str]:

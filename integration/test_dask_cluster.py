@@ -24,7 +24,8 @@ from checker import dask_cluster, replay
 from checker.dask_cluster import Call, connect
 from checker.errors import CannotCheck
 from checker.tests.conftest import LockRun
-from integration.dask_cluster import STOP_S, Farm, farm, until
+from integration.cluster import wait_until
+from integration.dask_cluster import STOP_S, Farm, farm
 from tracegen.guide import steer
 from tracegen.guide import swarm as guided_swarm
 from tracegen.swarm import pool
@@ -162,7 +163,7 @@ def test_a_waiting_caller_gets_an_error_when_all_calls_are_taken_back(two_worker
         with pytest.raises(CannotCheck, match="under way"):
             cluster.call(Call("a nap", time.sleep, (60,)))
         stopping.join()
-        until("the scheduler knows of no call", lambda: not two_workers.busy())
+        wait_until(lambda: not two_workers.busy())
 
 
 def test_ctrl_c_ends_a_swarm_and_takes_back_its_seeds(two_workers: Farm, tmp_path: Path) -> None:
@@ -171,13 +172,13 @@ def test_ctrl_c_ends_a_swarm_and_takes_back_its_seeds(two_workers: Farm, tmp_pat
     command = [sys.executable, "-c", heeding, "sim", "--seeds", "1..9999", "--cluster", two_workers.address]
     with subprocess.Popen([*command, "--keep", str(tmp_path)], stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as sim:
         try:
-            until("both workers are at work", lambda: len(two_workers.busy()) == 2)
+            wait_until(lambda: len(two_workers.busy()) == 2)
             sim.send_signal(signal.SIGINT)
             output, _ = sim.communicate(timeout=STOP_S)
         finally:
             sim.kill()
     assert sim.returncode != 0 and b"Traceback" not in output, output
-    until("the scheduler knows of no seeds", lambda: not two_workers.busy())
+    wait_until(lambda: not two_workers.busy())
 
 
 def test_a_scheduler_that_dies_ends_what_waits_for_it(tmp_path: Path) -> None:

@@ -20,7 +20,7 @@ from integration.test_disks import TwoDisks
 pytestmark = pytest.mark.deep
 
 HEALTH = "/_/api/v1/healthz"
-WAIT_S = 20.0
+WAIT_S = 60.0
 
 
 @pytest.fixture
@@ -265,7 +265,7 @@ def test_of_several_disks_one_that_came_back_empty_is_caught_up(tmp_path: Path) 
 
 @pytest.mark.parametrize("count", [2, 3])
 def test_the_parts_of_an_unfinished_upload_outlive_the_replacement_of_every_disk(tmp_path: Path, count: int) -> None:
-    with running(Administered(tmp_path, count, replication={"total_slots": 4}, limits={"request_s": 2})) as nodes:
+    with running(Administered(tmp_path, count, replication={"total_slots": 4})) as nodes:
         nodes.wait_for("healthy")
         assert nodes.request("PUT /photos").status == 200
         (upload_id,) = re.findall("<UploadId>(.*?)<", nodes.request("POST /photos/one?uploads", b"").body.decode())

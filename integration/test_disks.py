@@ -1,7 +1,6 @@
 """Nodes with two disks each: objects, restarts, kills, a full disk, and one that came back empty; row R3."""
 
 import subprocess
-import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -10,12 +9,11 @@ import apsw
 import pytest
 
 from impl.storage.tests.test_disk_failures import _mount
-from integration.cluster import Nodes, running
+from integration.cluster import Nodes, running, wait_until
 
 pytestmark = pytest.mark.deep
 
 LARGE = bytes(range(256)) * 40_000
-REQUEST_S = 1.5
 
 
 @dataclass
@@ -28,7 +26,7 @@ class TwoDisks(Nodes):
 
 @pytest.fixture
 def nodes(tmp_path: Path) -> Iterator[TwoDisks]:
-    with running(TwoDisks(tmp_path, 3, limits={"request_s": REQUEST_S}, trace=True)) as nodes:
+    with running(TwoDisks(tmp_path, 3, trace=True)) as nodes:
         yield nodes
 
 
@@ -81,15 +79,13 @@ def test_one_full_disk_takes_nothing_from_the_other(tmp_path: Path) -> None:
     if mounted.returncode != 0:
         pytest.skip(f"cannot mount a small file system here: {mounted.stderr.strip()}")
     try:
-        with running(TwoDisks(tmp_path, 1, limits={"request_s": REQUEST_S})) as nodes:
+        with running(TwoDisks(tmp_path, 1)) as nodes:
             statuses = {f"p/{n}": nodes.put("n1", f"p/{n}", bytes(60_000)).status for n in range(160)}
             assert set(statuses.values()) == {201, 507}
             written = [path for path, status in statuses.items() if status == 201]
             assert 80 < len(written) < 150, "the other disk took all of its own"
-            end_s = time.monotonic() + 20
-            while (health := nodes.ask("n1", "GET", "/_/api/v1/healthz").json)["status"] == "ok":
-                assert time.monotonic() < end_s
-                time.sleep(0.1)
+            wait_until(lambda: nodes.ask("n1", "GET", "/_/api/v1/healthz").json["status"] != "ok")
+            health = nodes.ask("n1", "GET", "/_/api/v1/healthz").json
             assert [disk["status"] for disk in health["disks"]] == ["healthy", "full"]
             _mount(small, "remount,size=64m")
             for path in statuses:

@@ -17,14 +17,14 @@ from checker.verify import Options, verify
 from impl import metrics
 from impl.tests.moved import assert_moved
 from integration.changing import Changing
-from integration.cluster import blob, running, wait_until
+from integration.cluster import blob, read_files, running, wait_until
 from tracegen.systems.amberio import MANIFEST
 
 pytestmark = pytest.mark.deep
 
 MIB = 1024**2
 RS = {"rs": {"k": 4, "m": 2}}
-SOON = {"parts_every_s": 0.5, "parts_grace_s": 2.0, "scrub_bytes_per_s": 2**30}
+SOON = {"parts_every_s": 0.5, "parts_grace_s": 4.0, "scrub_bytes_per_s": 2**30}
 
 
 @dataclass
@@ -168,7 +168,7 @@ def test_versions_are_converted_and_back_and_clients_see_no_change(tmp_path: Pat
         rotten = next(file for file in nodes.files("shards") if file.suffix == ".5")
         intact = rotten.read_bytes()
         rotten.write_bytes(intact[:-1] + bytes([intact[-1] ^ 1]))
-        wait_until(lambda: rotten.exists() and rotten.read_bytes() == intact)
+        wait_until(lambda: read_files(rotten.parent).get(rotten) == intact)
 
         restart_with({})
         wait_until(lambda: (len(nodes.files("parts")), len(nodes.files("shards"))) == (9, 0))
@@ -187,7 +187,7 @@ def test_a_version_whose_body_is_lost_keeps_no_other_from_being_converted(tmp_pa
                 file.unlink()
         nodes.more = {"bodies": {"rs": {"k": 2, "m": 1}}}
         nodes.start()
-        wait_until(lambda: (len(nodes.files("parts")), len(nodes.files("shards"))) == (0, 6), 30)
+        wait_until(lambda: (len(nodes.files("parts")), len(nodes.files("shards"))) == (0, 6))
         assert [nodes.ask("n2", "GET", f"{blob('kept/a')}?version={at}").body for at in (1, 3)] == bodies[::2]
 
 

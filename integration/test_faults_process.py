@@ -9,12 +9,10 @@ from integration.cluster import Nodes, running
 
 pytestmark = pytest.mark.deep
 
-LIMITS = {"request_s": 2.0}
-
 
 @pytest.fixture
 def nodes(tmp_path: Path) -> Iterator[Nodes]:
-    with running(Nodes(tmp_path, 3, limits=LIMITS, trace=True)) as nodes:
+    with running(Nodes(tmp_path, 3, trace=True)) as nodes:
         yield nodes
 
 
@@ -76,6 +74,7 @@ def test_a_node_that_is_stopped_drains_and_exits_with_0(nodes: Nodes) -> None:
 def test_a_part_that_rots_is_served_from_another_replica_and_mended(nodes: Nodes) -> None:
     body = b"precious" * 20_000
     nodes.put("n1", "rotting", body)
+    nodes.wait_until_replicated("rotting")
     (part,) = (nodes.disk("n1") / "slots").glob("*/parts/*")
     healthy = part.read_bytes()
     part.write_bytes(healthy[:1000] + b"?" + healthy[1001:])

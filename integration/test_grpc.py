@@ -17,7 +17,7 @@ from hypothesis import strategies as st
 
 from impl import metrics
 from impl.tests.moved import assert_moved, moved
-from integration.cluster import running, wait_until
+from integration.cluster import read_files, running, wait_until
 from integration.grpc_client import (
     METHODS,
     PATIENCE_S,
@@ -244,7 +244,7 @@ def test_what_grpc_writes_can_be_encrypted(nodes: GrpcNodes, alice: Client, buck
     body = b"plain text" * 10_000
     encrypting.upload(f"{bucket}/a", [body], size=len(body)).result()
     assert alice.call("GetObject", f"{bucket}/a").data == body
-    assert not any(b"plain text" in file.read_bytes() for file in nodes.disk("n1").glob("slots/*/parts/*"))
+    assert not any(b"plain text" in part for part in read_files(nodes.disk("n1"), "slots/*/parts/*").values())
 
 
 def test_calls_beyond_the_limit_are_shed_fairly_and_cancelled_ones_free_their_place(

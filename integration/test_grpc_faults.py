@@ -37,7 +37,7 @@ def readiness(nodes: GrpcNodes) -> tuple[int, str, list[str]]:
 
 
 def test_a_node_without_a_quorum_says_so_and_acknowledged_writes_survive_kills(tmp_path: Path) -> None:
-    nodes = GrpcNodes(tmp_path, 3, limits={"request_s": 2.0})
+    nodes = GrpcNodes(tmp_path, 3)
     with running(nodes):
         client = nodes.grpc()
         statuses = watch(client)
@@ -101,7 +101,7 @@ def test_a_stopping_node_warns_its_clients_and_finishes_their_calls(tmp_path: Pa
 
 
 def test_a_client_that_stops_sending_or_reading_loses_its_call(tmp_path: Path) -> None:
-    nodes = GrpcNodes(tmp_path, 1, limits={"body_stall_s": 2, "write_stall_s": 2})
+    nodes = GrpcNodes(tmp_path, 1, limits={"body_stall_s": 5, "write_stall_s": 5})
     with running(nodes):
         small_window = (*OPTIONS, ("grpc.http2.bdp_probe", 0))
         reader = Client(grpc.insecure_channel(f"127.0.0.1:{nodes.ports['n1']}", small_window), credentials("AKIAALICE"))

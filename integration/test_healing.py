@@ -9,17 +9,16 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote
 
 import pytest
 
 from impl.model import slot_of
-from integration.cluster import Nodes, Reply, blob, running
+from integration.cluster import Nodes, Reply, blob, running, wait_until
 
 pytestmark = pytest.mark.deep
 
 LARGE = bytes(range(256)) * 400
-CONVERGED_S = 30.0
+CONVERGED_S = 60.0
 
 
 @dataclass
@@ -47,25 +46,17 @@ def apart(tmp_path_factory: pytest.TempPathFactory) -> Iterator[HealingNodes]:
         yield started
 
 
-def record(nodes: Nodes, node: str, path: str) -> Any:
-    """What a node itself has for a path: the accepted ballot, the head's digest and so on; None if nothing."""
-    reply = nodes.ask_as_node(node, "GET", f"/internal/v1/slots/{slot_of(path)}/heads/{quote(path)}")
-    if reply.status == 404:
-        return None
-    return {name: reply.json[name] for name in ("accepted", "generation", "digest", "kind")}
-
-
 def parts(nodes: Nodes, node: str) -> set[Path]:
     root = nodes.disk(node)
     return {file.relative_to(root) for file in root.glob("slots/*/parts/*")}
 
 
 def repair(nodes: Nodes, node: str, slot: int, **options: object) -> Reply:
-    """Retry until it succeeds: a node that has just started reaches others before they have dialled it."""
+    """Wait while the source is unreachable: a node that has just started reaches others before they have dialled it."""
     end_s = time.monotonic() + 20
     while True:
         reply = nodes.ask_as_node(node, "POST", f"/internal/v1/slots/{slot}/heal/repair", json.dumps(options).encode())
-        if reply.status < 500 or time.monotonic() > end_s:
+        if reply.status != 503 or time.monotonic() > end_s:
             return reply
         time.sleep(0.05)
 
@@ -76,6 +67,7 @@ def change_without(nodes: Nodes, away: str, prefix: str, count: int) -> list[str
     paths = [f"{prefix}/{number}" for number in range(count)]
     for path in paths:
         nodes.put("n1", path, b"before")
+    nodes.wait_until_replicated(*paths)
     nodes.kill(away)
     for number, (path, node) in enumerate(zip(paths, others, strict=False)):
         match number % 5:
@@ -97,10 +89,10 @@ def test_a_node_that_was_away_catches_up_with_heads_versions_tombstones_and_part
     for away in ("n3", "n1"):
         paths = change_without(nodes, away, f"without-{away}", 40)
         other = next(name for name in nodes.names if name != away)
-        wanted = {path: record(nodes, other, path) for path in paths}
+        wanted = {path: nodes.record(other, path) for path in paths}
         nodes.start(away)
         deadline_s = time.monotonic() + CONVERGED_S
-        while (found := {path: record(nodes, away, path) for path in paths}) != wanted:
+        while (found := {path: nodes.record(away, path) for path in paths}) != wanted:
             assert time.monotonic() < deadline_s, [path for path in paths if found[path] != wanted[path]]
         # heads are adopted after the parts that they name
         assert parts(nodes, away) >= parts(nodes, other)
@@ -135,26 +127,26 @@ def test_repair_says_what_is_behind_and_then_mends_it(apart: HealingNodes) -> No
     paths = change_without(apart, "n2", "apart", 10)
     apart.start("n2")
     behind = [path for number, path in enumerate(paths) if number % 5 != 4]
-    before = [record(apart, "n2", path) for path in paths]
+    before = [apart.record("n2", path) for path in paths]
     for path in paths:
         looked = repair(apart, "n2", slot_of(path), source_node_id="n1", paths=[path], dry_run=True)
         is_behind = path in behind
         assert (looked.status, looked.json["repaired_objects"]) == (200, int(is_behind)), looked.body
-    assert [record(apart, "n2", path) for path in paths] == before, "a dry run changes nothing"
+    assert [apart.record("n2", path) for path in paths] == before, "a dry run changes nothing"
     for path in paths:
         mended = repair(apart, "n2", slot_of(path), source_node_id="n1").json
         assert (mended["repaired_objects"], mended["errors"]) == (int(path in behind), 0)
         again = repair(apart, "n2", slot_of(path), source_node_id="n1", paths=[path]).json
         assert (again["repaired_objects"], again["skipped_objects"]) == (0, 1)
-    assert [record(apart, "n2", path) for path in paths] == [record(apart, "n1", path) for path in paths]
+    assert [apart.record("n2", path) for path in paths] == [apart.record("n1", path) for path in paths]
 
 
 def test_a_replica_that_is_ahead_takes_nothing_from_one_that_is_behind(apart: HealingNodes) -> None:
     (path, *_) = change_without(apart, "n3", "ahead", 1)
     apart.start("n3")
-    before = record(apart, "n1", path)
+    before = apart.record("n1", path)
     assert repair(apart, "n1", slot_of(path), source_node_id="n3", paths=[path]).json["repaired_objects"] == 0
-    assert record(apart, "n1", path) == before
+    assert apart.record("n1", path) == before
 
 
 @pytest.mark.parametrize(
@@ -194,10 +186,7 @@ def rows(nodes: Nodes, node: str, paths: list[str]) -> set[str]:
 
 
 def wait_until_forgotten(nodes: Nodes, paths: list[str]) -> None:
-    deadline_s = time.monotonic() + CONVERGED_S
-    while left := {node: found for node in nodes.names if (found := rows(nodes, node, paths))}:
-        assert time.monotonic() < deadline_s, left
-        time.sleep(0.05)
+    wait_until(lambda: not any(rows(nodes, node, paths) for node in nodes.names))
 
 
 def test_what_is_deleted_everywhere_is_forgotten_and_may_be_written_anew(forgetting: HealingNodes) -> None:

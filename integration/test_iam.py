@@ -17,7 +17,7 @@ from botocore.exceptions import ClientError
 
 from impl.access.acl import ALL_USERS
 from impl.access.tests.policies import S3, allow, deny, document
-from integration.cluster import running
+from integration.cluster import read_files, running
 from integration.iam_cluster import Caller, IamNodes
 from integration.s3_cluster import refused
 from integration.s3_identities import outcome
@@ -201,7 +201,7 @@ def test_concurrent_changes_on_all_nodes_are_all_kept(owner: Caller) -> None:
 
 def test_no_secret_reaches_a_disk_a_trace_or_a_log(owner: Caller) -> None:
     user = owner.user("ann")
-    written = b"".join(file.read_bytes() for file in owner.nodes.root.rglob("*") if file.is_file())
+    written = b"".join(read_files(owner.nodes.root).values())
     assert user.keys["AccessKeyId"].encode() in written
     assert user.keys["SecretAccessKey"].encode() not in written
 

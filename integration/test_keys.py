@@ -39,22 +39,22 @@ def test_a_key_is_replaced_without_a_restart_and_its_account_keeps_its_buckets(n
     old, new, root = (Client(nodes, key) for key in ("AKIAALICE", "AKIASECOND", "AKIAROOT"))
     assert (old.status(), new.status()) == (200, 403)
     nodes.write_keys(KEYS | {"AKIASECOND": "alice"})
-    wait_until(lambda: new.status() == 200, timeout_s=WAIT_S)
+    wait_until(lambda: new.status() == 200)
     assert old.status() == 200 and new.status("PUT", body=b"purr") == 200
     nodes.write_keys({"AKIASECOND": "alice", "AKIABOB": "bob", "AKIAROOT": "root"})
-    wait_until(lambda: old.status() == 403, timeout_s=WAIT_S)
+    wait_until(lambda: old.status() == 403)
     assert new.status() == 200
 
     nodes.keys.write_text("keys: [{access_key_id: AKIASECOND")
-    wait_until(lambda: "reload refused" in nodes.log("n1"), timeout_s=WAIT_S)
+    wait_until(lambda: "reload refused" in nodes.log("n1"))
     assert (old.status(), new.status()) == (403, 200), "a file with a fault leaves all as it was"
 
     nodes.keys.chmod(0o644)
     nodes.write_keys(KEYS)
-    wait_until(lambda: "others can read this file of secrets" in nodes.log("n1"), timeout_s=WAIT_S)
+    wait_until(lambda: "others can read this file of secrets" in nodes.log("n1"))
     assert new.status() == 200
     nodes.keys.chmod(0o600)
-    wait_until(lambda: new.status() == 403, timeout_s=WAIT_S)
+    wait_until(lambda: new.status() == 403)
     owner = "/_/api/v1/buckets/photos/owner"
     assert old.status("PUT", owner, b'{"owner": "bob"}') == 403, "no account gives buckets away, not even its own"
     assert root.status("PUT", owner, b'{"owner": "nobody"}') == 400

@@ -209,7 +209,7 @@ def test_eight_processes_append_each_row_once_without_a_conflict_while_a_node_is
     assert lake.request(f"POST {TABLES}", json.dumps(table).encode(), at="n2").status == 200
     with ThreadPoolExecutor() as pool:
         racing = pool.submit(engine, "lakehouse.race", "lakehouse", urls=[lake.url(), lake.url("n2")] * 4, turns=4)
-        wait_until(lambda: racing.done() or len(lake.table("race")["metadata"]["snapshots"]) > 5, 180)
+        wait_until(lambda: racing.done() or len(lake.table("race")["metadata"]["snapshots"]) > 5, timeout_s=180)
         lake.kill("n2")
         racing.result()
     lake.start("n2")

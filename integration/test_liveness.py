@@ -66,16 +66,14 @@ def test_a_broken_link_between_two_nodes_makes_neither_look_dead(tmp_path: Path)
     """R3: others reach the node, so it is alive; when it is killed, those that could not reach it learn of that too."""
     with running(Scattered(tmp_path, 3)) as nodes:
         path = next(path for path in (f"p{n}" for n in range(100)) if order(nodes, "n3", path)[0] == "n2")
-        wait_until(lambda: order(nodes, "n1", path)[0] == "n2", timeout_s=20.0)
+        wait_until(lambda: order(nodes, "n1", path)[0] == "n2")
         end_s = time.monotonic() + LONGER_THAN_A_SUSPICION_S
         while time.monotonic() < end_s:
             assert order(nodes, "n1", path)[0] == "n2"
             assert seen_from(nodes, "n1", "n2") == "suspect", "as it is not reached from here"
             time.sleep(0.2)
         nodes.kill("n2")
-        wait_until(
-            lambda: seen_from(nodes, "n1", "n2") == "down" and seen_from(nodes, "n3", "n2") == "down", timeout_s=20.0
-        )
+        wait_until(lambda: seen_from(nodes, "n1", "n2") == "down" and seen_from(nodes, "n3", "n2") == "down")
         assert order(nodes, "n1", path)[-1] == order(nodes, "n3", path)[-1] == "n2"
         assert nodes.put("n1", path, b"n1 and n3 are a quorum").status == 201
 
@@ -92,14 +90,14 @@ def test_drain_and_undrain_are_seen_by_all(nodes: Nodes) -> None:
     health = nodes.ask(first, "GET", "/_/api/v1/healthz")
     assert health.status == 503 and "draining" in health.json["error"]["message"]
     for node in nodes.names:
-        wait_until(lambda node=node: seen_from(nodes, node, first) == "draining", timeout_s=20.0)
+        wait_until(lambda node=node: seen_from(nodes, node, first) == "draining")
         assert order(nodes, node, "a/path") == [*before[1:], first]
     assert nodes.put(first, "a/path", b"asked, so it serves").status == 201
     done = drain(nodes, "undrain", first, "--json")
     assert done.returncode == 0 and '"draining":false' in done.stdout
     assert nodes.ask(first, "GET", "/_/api/v1/healthz").status == 200
     for node in nodes.names:
-        wait_until(lambda node=node: order(nodes, node, "a/path") == before, timeout_s=20.0)
+        wait_until(lambda node=node: order(nodes, node, "a/path") == before)
 
 
 def test_draining_and_stopping_under_load_loses_no_request(nodes: Nodes) -> None:
@@ -132,16 +130,16 @@ def test_draining_and_stopping_under_load_loses_no_request(nodes: Nodes) -> None
     for each in clients:
         each.start()
     try:
-        wait_until(lambda: len(written) > 50, timeout_s=20.0)
+        wait_until(lambda: len(written) > 50)
         assert drain(nodes, "drain", "n2", "--wait", "0").returncode in (0, 1), "1: something is under way"
         assert nodes.ask("n2", "GET", "/_/api/v1/healthz").status == 503
         healthy.remove("n2")  # as a load balancer would
         before = list(rounds)
-        wait_until(lambda: all(now > was for now, was in zip(rounds, before, strict=True)), timeout_s=20.0)
+        wait_until(lambda: all(now > was for now, was in zip(rounds, before, strict=True)))
         assert drain(nodes, "drain", "n2").returncode == 0
         assert nodes.stop("n2") == 0
         stopped_at = len(written)
-        wait_until(lambda: len(written) > stopped_at + 50, timeout_s=20.0)
+        wait_until(lambda: len(written) > stopped_at + 50)
     finally:
         over.set()
         for each in clients:

@@ -211,7 +211,7 @@ def test_after_a_lost_log_nothing_is_served_until_it_is_reseeded_and_no_id_is_us
 
 @pytest.mark.deep
 def test_the_past_ends_at_the_floor_even_if_the_hot_tier_still_has_it(tmp_path: Path) -> None:
-    with running(node := Logged(tmp_path, 1, settings={"retention_s": 0.1})):
+    with running(node := Logged(tmp_path, 1, settings={"retention_s": 3})):
         s3 = node.client()
         s3.create_bucket(Bucket="logged")
         then = seq_of(s3.put_object(Bucket="logged", Key="key", Body=b"expired"))

@@ -31,7 +31,7 @@ def flip_a_bit(file: Path, offset: int) -> None:
 
 
 def test_while_the_archive_is_down_writes_go_on_until_the_log_is_full(tmp_path: Path) -> None:
-    with running(node := Logged(tmp_path, 1, settings={"bytes_max": 500_000, "timeout_s": 1, "fanout": 64})):
+    with running(node := Logged(tmp_path, 1, settings={"bytes_max": 500_000, "fanout": 64})):
         s3, written = node.client(), {"first": os.urandom(300_000)}
         s3.create_bucket(Bucket="logged")
         s3.put_object(Bucket="logged", Key="first", Body=written["first"])

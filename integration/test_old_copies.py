@@ -7,14 +7,13 @@ import os
 import shutil
 import signal
 import subprocess
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
-from integration.cluster import Nodes, running
+from integration.cluster import Nodes, running, wait_until
 from integration.test_disk_lost import WAIT_S, back, life, row, started, wait_for_health_text
 from integration.test_disks import TwoDisks
 
@@ -38,10 +37,7 @@ def mark(directory: Path, disk: str = "") -> int:
 
 def wait_until_outdated(copy: Path, disk: str, observer: Path) -> None:
     """Wait until another node, with this directory, has recorded that a disk is further than its copy."""
-    end_s = time.monotonic() + WAIT_S
-    while mark(observer, disk) <= mark(copy):
-        assert time.monotonic() < end_s
-        time.sleep(0.05)
+    wait_until(lambda: mark(observer, disk) > mark(copy))
 
 
 @pytest.fixture
@@ -94,10 +90,7 @@ def test_an_acknowledged_write_outlives_an_old_copy_of_a_replica_that_had_accept
 @pytest.mark.deep
 def test_an_old_copy_that_no_node_could_recognise_at_its_start_stops_once_one_can(nodes: Nodes) -> None:
     with running_alone(nodes, "n2") as trusting:
-        end_s = time.monotonic() + WAIT_S
-        while not is_answered(nodes, "n2"):
-            assert time.monotonic() < end_s
-            time.sleep(0.05)
+        wait_until(lambda: is_answered(nodes, "n2"))
         nodes.start("n3")
         assert trusting.wait(WAIT_S) == 1
         assert "it is an old copy, put back" in nodes.log("n2")

@@ -37,7 +37,7 @@ class Started:
         return self.output.read_text()
 
     def wait_until_printed(self, text: str) -> None:
-        wait_until(lambda: text in self.printed or self.process.poll() is not None, 60)
+        wait_until(lambda: text in self.printed or self.process.poll() is not None)
         assert text in self.printed, self.printed
 
     def paste(self, environment: dict[str, str]) -> str:
@@ -145,7 +145,7 @@ def test_nodes_end_with_the_process_that_started_them_however_it_ends(tmp_path: 
         cluster.wait_until_printed("curl")
         nodes = _children(cluster.process.pid)
         cluster.process.kill()
-        wait_until(lambda: not any(_runs(node) for node in nodes), STOP_S)
+        wait_until(lambda: not any(_runs(node) for node in nodes), timeout_s=STOP_S)
 
 
 def test_a_node_ends_with_the_terminal_that_it_was_started_in(tmp_path: Path) -> None:

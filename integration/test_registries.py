@@ -197,7 +197,7 @@ def test_etcd_with_a_password(tmp_path: Path) -> None:
 def test_the_next_endpoint_of_etcd_is_asked_when_one_is_down(etcd: EtcdSettings, absent: RegistrySettings) -> None:
     both = EtcdSettings((*absent.etcd.endpoints, *etcd.endpoints))
     namespace = f"endpoints-{absent.backend}"
-    assert _create(RegistrySettings("etcd", namespace, timeout_s=0.5, etcd=both)) == (b"ours", True)
+    assert _create(RegistrySettings("etcd", namespace, etcd=both)) == (b"ours", True)
 
 
 def _create(settings: RegistrySettings) -> tuple[bytes, bool]:

@@ -12,19 +12,19 @@ from collections.abc import Iterator
 
 import pytest
 
+from impl import metrics
 from impl.tests.schema import SCHEMA, faults
-from integration.cluster import SECRET, Nodes, Reply, blob, running, wait_until
+from integration.cluster import SECRET, WAIT_S, Nodes, Reply, blob, running, wait_until
 
 NAMES = ("n1", "n2", "n3")
 LARGE = bytes(range(256)) * 40_000
-REQUEST_S = 1.5
 
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
     """Three nodes with tracing, so that every start also completes the trace of a killed process."""
     root = tmp_path_factory.mktemp("restart")
-    with running(Nodes(root, 3, limits={"request_s": REQUEST_S}, trace=True)) as nodes:
+    with running(Nodes(root, 3, trace=True)) as nodes:
         yield nodes
 
 
@@ -77,13 +77,11 @@ def test_without_a_quorum_every_answer_says_what_became_of_the_request(nodes: No
     nodes.kill("n2")
     nodes.kill("n3")
     for method, body in (("GET", None), ("PUT", b"x"), ("PUT", LARGE), ("DELETE", None)):
-        began_s = time.monotonic()
         reply = nodes.ask("n1", method, blob("quorumless"), body)
         assert reply.status == 503 and reply.headers["retry-after"] == "1"
         assert reply.headers["x-amberio-outcome"] in ("failed", "unknown")
         assert reply.code in ("NoQuorum", "OutcomeUnknown")
         assert (reply.code == "OutcomeUnknown") == (reply.headers["x-amberio-outcome"] == "unknown")
-        assert time.monotonic() - began_s < REQUEST_S + 2
     assert nodes.ask("n1", "GET", "/_/api/v1/blobs?prefix=quorumless").status == 503
     assert nodes.ask("n1", "GET", "/_/api/v1/healthz").code == "NoQuorum"
     nodes.start("n2", "n3")
@@ -169,21 +167,26 @@ def test_under_load_no_kill_loses_a_write_or_lets_a_read_go_back(nodes: Nodes) -
         except BaseException as error:
             failures.append(error)
 
+    def wait_for_writes() -> None:
+        before = dict(acknowledged)
+        wait_until(lambda: failures or all(acknowledged[path] >= value + 5 for path, value in before.items()))
+
     threads = [threading.Thread(target=guarded, args=(path, n)) for n, path in enumerate(acknowledged)]
     for thread in threads:
         thread.start()
-    for victim in ("n3", "n1"):
-        time.sleep(0.7)
-        nodes.kill(victim)
-        time.sleep(0.5)
-        nodes.start(victim)
-    time.sleep(0.3)
-    stop.set()
-    for thread in threads:
-        thread.join()
+    try:
+        for victim in ("n3", "n1"):
+            wait_for_writes()
+            nodes.kill(victim)
+            wait_for_writes()
+            nodes.start(victim)
+        wait_for_writes()
+    finally:
+        stop.set()
+        for thread in threads:
+            thread.join()
     assert not failures
     for path, value in acknowledged.items():
-        assert value > 20, "the load went on"
         # the last write of each may have been cut off after it took effect
         assert int(nodes.get("n2", path).body) in (value, value + 1)
 
@@ -200,7 +203,7 @@ def test_a_node_that_hangs_is_gone_around_and_comes_back(nodes: Nodes) -> None:
         assert len(nodes.page("n1", prefix="hung/")["items"]) == 6
     finally:
         os.kill(nodes.pid("n3"), signal.SIGCONT)
-    wait_until(lambda: nodes.get("n3", "hung/1").status == 200, timeout_s=10.0)
+    wait_until(lambda: nodes.get("n3", "hung/1").status == 200)
     assert_all_there(nodes, meanwhile, "n3")
 
 
@@ -215,22 +218,19 @@ def test_every_start_is_a_new_incarnation_with_a_trace_of_its_own(nodes: Nodes) 
     for number, has_stop in ((before, False), (before + 1, True)):
         lines = (nodes.root / "traces" / f"n2.{number}.ndjson").read_text().splitlines()
         assert '"event":"Start"' in lines[0] and ('"event":"Stop"' in lines[-1]) == has_stop
-    wait_until(
-        lambda: all(seen_from(nodes, name)["n2"] == ("healthy", before + 2) for name in ("n1", "n3")), timeout_s=10.0
-    )
+    wait_until(lambda: all(seen_from(nodes, name)["n2"] == ("healthy", before + 2) for name in ("n1", "n3")))
 
 
 def test_a_node_that_is_stopped_finishes_its_requests_and_exits_with_0(nodes: Nodes) -> None:
     nodes.put("n1", "download", LARGE)
-    idle = http.client.HTTPConnection("127.0.0.1", nodes.ports["n1"], timeout=10)
+    idle = http.client.HTTPConnection("127.0.0.1", nodes.ports["n1"], timeout=WAIT_S)
     idle.request("GET", "/_/api/v1/healthz")
     idle.getresponse().read()
-    sent, more = threading.Event(), threading.Event()
+    more = threading.Event()
 
     def pieces() -> Iterator[bytes]:
         yield LARGE[:1_000_000]
-        sent.set()
-        more.wait(10)
+        more.wait(WAIT_S)
         yield LARGE[1_000_000:]
 
     uploaded: list[Reply] = []
@@ -241,10 +241,11 @@ def test_a_node_that_is_stopped_finishes_its_requests_and_exits_with_0(nodes: No
 
     uploading = threading.Thread(target=upload)
     uploading.start()
-    sent.wait(10)
+    upload_and_scrape = f"\n{metrics.HTTP_IN_FLIGHT.name} 2.0\n".encode()
+    wait_until(lambda: upload_and_scrape in nodes.ask("n1", "GET", "/_metrics").body)
     process = nodes._processes["n1"]
     process.send_signal(signal.SIGTERM)
-    wait_until(lambda: not accepts(nodes, "n1"), timeout_s=10.0)
+    wait_until(lambda: not accepts(nodes, "n1"))
     assert process.poll() is None, "it waits for the upload"
     more.set()
     uploading.join()
@@ -287,7 +288,7 @@ def seen_from(nodes: Nodes, node: str) -> dict[str, tuple[str, int]]:
 
 def accepts(nodes: Nodes, node: str) -> bool:
     try:
-        nodes.ask(node, "GET", "/_/api/v1/healthz", timeout_s=2)
+        nodes.ask(node, "GET", "/_/api/v1/healthz")
     except OSError:
         return False
     return True

@@ -101,7 +101,7 @@ def test_a_rolling_restart_behind_health_checks_loses_no_request(tmp_path: Path)
 
         def wait_for_rounds(count: int) -> None:
             before = [client.rounds for client in clients]
-            wait_until(lambda: all(now.rounds >= was + count for now, was in zip(clients, before, strict=True)), 60)
+            wait_until(lambda: all(now.rounds >= was + count for now, was in zip(clients, before, strict=True)))
 
         with repeating(balancer.check, *(client.write_and_read for client in clients)):
             for node in nodes.names:

@@ -1,16 +1,14 @@
 """A register's row that rots on one replica is neither served nor spread, and is recovered from the others."""
 
 import sqlite3
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
-from integration.cluster import Nodes, blob, running
+from integration.cluster import Nodes, blob, running, wait_until
 
-PATIENCE_S = 30.0
 BODY = b"the body that was acknowledged"
 TAGGING = b"<Tagging><TagSet><Tag><Key>colour</Key><Value>red</Value></Tag></TagSet></Tagging>"
 ROT = {
@@ -32,6 +30,7 @@ class RottingNodes(Nodes):
     def rot(self, node: str, path: str, change: str) -> None:
         """Change a row behind the node's back, once it is no longer in the node's memory."""
         assert self.put(node, "another", b"the one that the node has in memory").status in (200, 201)
+        self.wait_until_replicated("another")
         with sqlite3.connect(self.disk(node) / "registers.db", timeout=20) as database:
             assert database.execute(f"UPDATE registers SET {change} WHERE path = ?", (path,)).rowcount == 1
         database.close()
@@ -49,26 +48,12 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RottingNodes]:
         yield started
 
 
-def until(is_so: Callable[[], object], what: str) -> None:
-    deadline_s = time.monotonic() + PATIENCE_S
-    while not is_so():
-        assert time.monotonic() < deadline_s, what
-        time.sleep(0.05)
-
-
 def written(nodes: RottingNodes, key: str) -> str:
     """Write an object, and wait until all replicas have it."""
     path = f"bucket/{key}"
     assert nodes.ask("n1", "PUT", f"/{path}", BODY, {"content-type": "text/plain"}).status == 200
-    until(lambda: nodes.get("n3", path).body == BODY and has_row(nodes, "n3", path), "n3 has it")
+    nodes.wait_until_replicated(path)
     return path
-
-
-def has_row(nodes: RottingNodes, node: str, path: str) -> bool:
-    with sqlite3.connect(nodes.disk(node) / "registers.db", timeout=20) as database:
-        found = database.execute("SELECT 1 FROM registers WHERE path = ? AND accepted_node <> ''", (path,)).fetchone()
-    database.close()
-    return found is not None
 
 
 @pytest.mark.parametrize("what", ROT)
@@ -78,7 +63,7 @@ def test_a_row_that_rots_is_not_served_and_is_recovered(nodes: RottingNodes, wha
     nodes.rot("n3", path, ROT[what])
     answer = nodes.get("n3", path)
     assert (answer.status, answer.body) == (200, BODY)
-    until(lambda: nodes.metric("n3", "amberio_registers_recovered_total") == recovered + 1, "it is recovered")
+    wait_until(lambda: nodes.metric("n3", "amberio_registers_recovered_total") == recovered + 1)
     assert nodes.metric("n3", "amberio_registers_lost") == 0
     answer = nodes.get("n3", path)
     assert (answer.status, answer.body) == (200, BODY)

@@ -1,14 +1,13 @@
 """One round trip between nodes for a PUT, a GET and a LIST in the common case, counted on the wire."""
 
 import hashlib
-import time
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from integration.cluster import Nodes, running
+from integration.cluster import Nodes, running, wait_until
 from integration.s3_cluster import S3Nodes
 from integration.wiretap import Wiretap
 
@@ -22,7 +21,8 @@ class Tapped:
 
     def frames(self) -> Counter[str]:
         """The frames that crossed since the last call, in both directions."""
-        time.sleep(0.2)  # for the third replica's answer, which the quorum does not wait for
+        # a quorum does not wait for the third replica's answer
+        wait_until(lambda: all(tap.is_quiet() for tap in self._taps.values()))
         total: Counter[str] = Counter()
         for tap in self._taps.values():
             total += tap.frames
@@ -71,6 +71,7 @@ def test_every_further_put_is_one_round_trip_whichever_node_is_preferred(tapped:
 
 def test_a_get_is_one_round_trip(tapped: Tapped) -> None:
     assert tapped.nodes.put("n2", "read", b"x" * 4096).status == 201
+    tapped.nodes.wait_until_replicated("read")
     tapped.frames()
     assert tapped.nodes.get("n1", "read").body == b"x" * 4096
     assert tapped.frames() == ONE_QUESTION_TO_EACH
@@ -79,6 +80,7 @@ def test_a_get_is_one_round_trip(tapped: Tapped) -> None:
 def test_a_list_is_one_round_trip(tapped: Tapped) -> None:
     for number in range(20):
         tapped.nodes.put("n1", f"listed/{number:02}", b"x")
+        tapped.nodes.wait_until_replicated(f"listed/{number:02}")
     tapped.frames()
     assert len(tapped.nodes.page("n1", prefix="listed/", limit="100")["items"]) == 20
     assert tapped.frames() == {"scan": 2, "rows": 2}
@@ -104,6 +106,7 @@ def test_an_s3_request_is_one_round_trip(tapped: Tapped, operation: str, argumen
     s3 = tapped.nodes.client()
     s3.create_bucket(Bucket="trips")
     s3.put_object(**OBJECT)
+    tapped.nodes.wait_until_replicated("trips/key")
     tapped.frames()
     before = tapped.leased_reads()
     for _ in range(REPEATS):

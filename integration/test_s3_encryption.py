@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import urllib3
 
-from integration.cluster import running
+from integration.cluster import read_files, running
 from integration.encrypting import (
     COPYING,
     CUSTOMER,
@@ -232,6 +232,6 @@ def test_no_disk_archive_log_or_trace_has_plaintext_or_a_key(nodes: EncryptingNo
     nodes.ask("n1", "PUT", f"/{at['Bucket']}/k?x-amz-server-side-encryption-customer-key={encoded.decode()}")
     digests = checksum.encode(), hashlib.md5(pin).hexdigest().encode()
     hidden = (secret, CUSTOMER_KEY, encoded, CUSTOMER_KEY.hex().encode(), MASTER_SECRET.encode(), *digests)
-    files = {file: file.read_bytes() for file in nodes.root.rglob("*") if file.is_file() and file.suffix != ".yaml"}
+    files = {file: content for file, content in read_files(nodes.root).items() if file.suffix != ".yaml"}
     assert {file.relative_to(nodes.root).parts[0] for file in files if public in files[file]} == {"disks", "archive"}
     assert [(file, text) for file in files for text in hidden if text in files[file]] == []

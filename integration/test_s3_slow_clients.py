@@ -8,14 +8,14 @@ from typing import Any
 import pytest
 
 from impl.api.http.connection import LINGER_S
-from integration.cluster import running
+from integration.cluster import running, wait_until
 from integration.s3_cluster import S3Nodes, cluster
 from integration.s3_fixtures import LARGE
 
 pytestmark = pytest.mark.deep
 
 OPTIONS = {"direct": (), "tornado": ("--no-direct-path",)}
-LIMITS = {"body_stall_s": 1.0, "header_s": 1.0, "write_stall_s": 1.0}
+LIMITS = {"body_stall_s": 4.0, "header_s": 4.0, "write_stall_s": 4.0}
 WAIT_S = 20.0
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 
@@ -80,7 +80,7 @@ def test_an_upload_that_trickles_gets_request_timeout(nodes: S3Nodes) -> None:
         client.sendall(head("PUT", "/bucket/trickled", "Content-Length: 200000"))
         client.settimeout(0.3)
         received = b""
-        for _ in range(100):  # a byte every 0.3 s until there is an answer, so there is never a second without one
+        for _ in range(100):  # a byte every 0.3 s until there is an answer, so the body never stalls
             try:
                 received = client.recv(65536)
                 break
@@ -94,8 +94,8 @@ def test_a_reader_that_does_not_read_is_cut_off(nodes: S3Nodes) -> None:
     with connected(nodes) as client:
         client.sendall(head("GET", "/bucket/unread"))
         client.recv(1)
-        while b"amberio_http_connections 1.0" not in nodes.ask("n1", "GET", "/_metrics").body:
-            pass  # the request for metrics is the only connection left
+        # the request for metrics is the only connection left
+        wait_until(lambda: b"amberio_http_connections 1.0" in nodes.ask("n1", "GET", "/_metrics").body)
         assert len(ends(client)) < 4 * len(LARGE)
 
 

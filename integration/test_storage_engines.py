@@ -59,15 +59,16 @@ def test_a_cluster_in_memory_keeps_everything_while_its_nodes_are_killed_in_turn
 
 def test_a_cluster_in_memory_that_loses_a_quorum_answers_nothing_until_all_of_it_starts_anew(tmp_path: Path) -> None:
     nodes = all_on("memory", tmp_path)
-    nodes.limits = {"request_s": 0.5}
     with running(nodes):
         nodes.put_all("n1")
         for node in ("n1", "n2"):
             nodes.kill(node)
+        nodes.limits = {"request_s": 0.5}  # only while all requests must fail
         nodes.start("n1", "n2")
         assert [nodes.get(node, "kept/1").status for node in nodes.names] == [503] * 3
         assert nodes.put("n1", "kept/1", b"other").status == 503
         nodes.close()
+        nodes.limits = {}
         nodes.start()
         assert nodes.get("n1", "kept/1").status == 404 and nodes.put("n1", "kept/1", b"anew").status == 201
 

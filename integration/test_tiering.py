@@ -12,9 +12,9 @@ import pytest
 from impl import metrics
 from impl.tests.moved import assert_moved
 from integration import moto_server
-from integration.cluster import blob, running
+from integration.cluster import blob, read_files, running, wait_until
 from integration.moto_server import Moto
-from integration.tiered import TieredNodes, body_in_archive, in_archive, tiered, until, until_shipped
+from integration.tiered import TieredNodes, body_in_archive, in_archive, tiered, until_shipped
 
 pytestmark = pytest.mark.deep
 
@@ -80,12 +80,12 @@ def test_an_outage_of_the_archive_costs_no_write_in_write_back_mode(moto: Moto, 
     try:
         for number in range(40):
             assert back.ask("n1", "PUT", blob(f"outage/{number}"), b"%d" % number).status == 201
-        until(lambda: back.pending("n1") == 40, "n1 lacks what the others have accepted")
+        wait_until(lambda: back.pending("n1") == 40, "n1 lacks what the others have accepted")
         back.kill("n1")  # the others also have what is waiting
         assert back.ask("n2", "PUT", blob("outage/0"), b"again").status == 201
     finally:
         moto.reset()
-    until(lambda: not back.pending("n2") and not back.pending("n3"), "the others do not ship")
+    wait_until(lambda: not back.pending("n2") and not back.pending("n3"), "the others do not ship")
     assert body_in_archive(moto, back, "outage/0") == b"again"
     assert all(body_in_archive(moto, back, f"outage/{number}") == b"%d" % number for number in range(1, 40))
     back.start("n1")
@@ -119,7 +119,7 @@ def test_a_write_through_that_the_archive_does_not_take_is_unknown_and_shipped_l
         reply = through.ask("n2", "PUT", blob("doubt"), b"once", {"x-amberio-write-id": "w1"})
         return reply.status == 200 and bool(reply.json["idempotent_replay"])
 
-    until(answered, "the retry does not find its write")
+    wait_until(answered, "the retry does not find its write")
     assert body_in_archive(moto, through, "doubt") == b"once"
 
 
@@ -145,6 +145,7 @@ def test_a_lost_answer_of_the_archive_is_no_second_object_and_no_lost_one(moto: 
 def test_parts_that_no_replica_has_come_from_the_archive_once_and_stay(moto: Moto, through: TieredNodes) -> None:
     """Row A5: read-through, ranged, with many readers."""
     assert through.ask("n1", "PUT", blob("evicted"), LARGE).status == 201
+    through.wait_until_replicated("evicted")
     for node in through.names:
         for part in through.disk(node).glob("slots/*/parts/*"):
             part.unlink()
@@ -184,7 +185,7 @@ def test_a_bucket_that_was_there_before_the_cluster_is_taken_over_page_by_page(m
         nodes.kill("n1")
         nodes.start("n1")
         moto.hold_s = 0.0
-        until(lambda: is_import_done(nodes, "n1"), "the import does not end")
+        wait_until(lambda: is_import_done(nodes, "n1"), "the import does not end")
         assert not any(
             request.startswith("GET") and "044" not in request and "list" not in request for request in moto.seen
         )
@@ -221,6 +222,7 @@ def test_operators_see_what_is_where_and_archive_and_restore_on_demand(moto: Mot
     reply = back.ask("n2", "POST", "/_/api/v1/archive/blobs/demand/large")
     assert (reply.status, reply.json["generation"], reply.json["target"]) == (200, 1, "demand/large")
     assert body_in_archive(moto, back, "demand/large") == LARGE * 40
+    back.wait_until_replicated("demand/large")
     until_shipped(back)
 
     def indexed(node: str) -> Any:
@@ -234,13 +236,13 @@ def test_operators_see_what_is_where_and_archive_and_restore_on_demand(moto: Mot
     def is_everywhere() -> bool:  # a write quorum has it when the client is answered, the third node a moment later
         return all(part["is_here"] for node in back.names for part in indexed(node)["ranges"])
 
-    until(is_everywhere, "the third replica has no parts")
+    wait_until(is_everywhere, "the third replica has no parts")
     for node in back.names:
         for part in item["ranges"]:
             next(back.disk(node).glob(f"slots/*/parts/{part['sha256']}")).unlink()
     assert not any(part["is_here"] for part in indexed("n1")["ranges"])
     assert back.ask("n1", "POST", "/_/api/v1/archive/restore/demand/large").json["size_bytes"] == len(LARGE) * 40
-    until(is_everywhere, "not restored")
+    wait_until(is_everywhere, "not restored")
     assert back.ask("n1", "POST", "/_/api/v1/archive/restore/demand/nothing").status == 404
 
 
@@ -250,18 +252,19 @@ def test_only_what_the_archive_has_leaves_the_disk_and_is_read_all_the_same(moto
     bodies = {f"evict/{number}": LARGE + b"%d" % number for number in range(12)}
 
     def on_disk(node: str) -> int:
-        return sum(part.stat().st_size for part in nodes.disk(node).glob("slots/*/parts/*"))
+        return sum(map(len, read_files(nodes.disk(node), "slots/*/parts/*").values()))
 
     with running(nodes):
         moto.trouble = lambda _: "cut"
         try:
             for path, body in bodies.items():
                 assert nodes.ask("n1", "PUT", blob(path), body).status == 201
+            nodes.wait_until_replicated(*bodies)
             time.sleep(2.5)
             assert all(on_disk(node) == sum(map(len, bodies.values())) for node in nodes.names)
         finally:
             moto.reset()
-        until(lambda: all(on_disk(node) <= 1_000_000 for node in nodes.names), "nothing is evicted")
+        wait_until(lambda: all(on_disk(node) <= 1_000_000 for node in nodes.names), "nothing is evicted")
         for path, body in bodies.items():
             assert nodes.ask("n2", "GET", blob(path)).body == body
 
@@ -281,12 +284,13 @@ def test_what_is_deleted_is_forgotten_when_it_is_gone_from_the_archive_for_good(
         try:
             for path in paths:
                 assert nodes.delete("n2", path).status == 200
+            nodes.wait_until_replicated(*paths)
             time.sleep(0.5)
             assert all(rows(nodes, node, paths) == paths for node in nodes.names), "the archive has it all yet"
+            shipped_s = time.monotonic()
         finally:
             moto.reset()
-        shipped_s = time.monotonic()
-        until(lambda: not any(rows(nodes, node, paths) for node in nodes.names), "not all is forgotten")
+        wait_until(lambda: not any(rows(nodes, node, paths) for node in nodes.names), "not all is forgotten")
         assert time.monotonic() - shipped_s >= life_s, "forgotten while a request that was older may have been alive"
         for path in paths:
             assert {nodes.get(node, path).status for node in nodes.names} == {404}
@@ -316,8 +320,8 @@ def test_nothing_is_forgotten_before_the_import_is_done_as_it_would_come_back(mo
             time.sleep(1.5)
             assert {nodes.get(node, "old/1").status for node in nodes.names} == {410}
             moto.trouble = lambda _: None
-            until(lambda: all(is_import_done(nodes, node) for node in nodes.names), "the import does not end")
-            until(lambda: not any(rows(nodes, node, {"old/1"}) for node in nodes.names), "it is not forgotten")
+            wait_until(lambda: all(is_import_done(nodes, node) for node in nodes.names), "the import does not end")
+            wait_until(lambda: not any(rows(nodes, node, {"old/1"}) for node in nodes.names), "it is not forgotten")
             assert {nodes.get(node, "old/1").status for node in nodes.names} == {404}
     finally:
         moto.reset()
@@ -329,7 +333,7 @@ def test_the_tags_of_an_imported_object_can_be_changed_in_write_through_mode(mot
     moto.client.put_object(Bucket=nodes.bucket, Key="old/1", Body=LARGE)
     tags = b"<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>"
     with running(nodes):
-        until(lambda: is_import_done(nodes, "n1"), "the import does not end")
+        wait_until(lambda: is_import_done(nodes, "n1"), "the import does not end")
         assert nodes.ask("n1", "PUT", "/old/1?tagging", tags).status == 200
         assert b"<Key>a</Key>" in nodes.ask("n1", "GET", "/old/1?tagging").body
         assert nodes.ask("n1", "GET", "/old/1").body == LARGE
@@ -341,7 +345,7 @@ def test_a_node_ends_in_time_though_its_archive_is_silent(moto: Moto, tmp_path: 
         moto.hold_s = 30.0
         try:
             assert nodes.ask("n1", "PUT", blob("held"), b"held").status == 201
-            until(lambda: moto.seen != [], "nothing is shipped")
+            wait_until(lambda: moto.seen != [], "nothing is shipped")
             assert nodes.stop("n1") == 0, "it does not wait for an answer, which would be too late"
         finally:
             moto.reset()

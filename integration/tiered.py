@@ -1,17 +1,14 @@
 """Clusters that archive to a moto bucket, and what any S3 client sees in it."""
 
-import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 from botocore.exceptions import ClientError
 
-from integration.cluster import Nodes
+from integration.cluster import Nodes, wait_until
 from integration.moto_server import Moto
-
-SHIPPED_S = 30.0
 
 
 @dataclass
@@ -38,13 +35,6 @@ def tiered(moto: Moto, root: Path, count: int, **archive: object) -> TieredNodes
     return TieredNodes(root, count, url=moto.url, bucket=bucket, archive=archive)
 
 
-def until(is_so: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + SHIPPED_S
-    while not is_so():
-        assert time.monotonic() < deadline, what
-        time.sleep(0.05)
-
-
 def in_archive(moto: Moto, nodes: TieredNodes, path: str) -> Any:
     """What any S3 client reads in the archive: the body, its type and metadata; None if there is nothing."""
     try:
@@ -62,4 +52,4 @@ def body_in_archive(moto: Moto, nodes: TieredNodes, path: str) -> bytes | None:
 
 
 def until_shipped(nodes: TieredNodes) -> None:
-    until(lambda: not any(nodes.pending(node) for node in nodes.names), "not all is shipped")
+    wait_until(lambda: not any(nodes.pending(node) for node in nodes.names), "not all is shipped")

@@ -3,6 +3,7 @@
 It decodes frames independently, from their documented header, so that it counts what is really on the wire.
 """
 
+import select
 import socket
 import struct
 import threading
@@ -13,6 +14,7 @@ import msgspec
 RECORD = struct.Struct("!I16s")
 HEADER = struct.Struct("!IIB")
 NAMES = {1: "ask", 2: "answer", 3: "scan", 4: "rows", 5: "put_part", 6: "stored", 7: "get_part", 8: "part_follows"}
+REQUESTS, RESPONSES = (1, 3), (2, 4, 9)  # ask and scan; answer, rows and failed
 LEASED = ("/b/", "/c/", "/u/")
 
 
@@ -24,6 +26,9 @@ class Wiretap:
         self.leased_reads = 0
         """Requests about a bucket, or another leased register. They and their answers are not among `frames`."""
         self._leased_ids: set[int] = set()
+        self._unanswered: dict[socket.socket, set[int]] = {}
+        """For both sockets of each connection, the ids of its requests that have no response yet."""
+        self._counting = threading.Lock()
         self._target_port = target_port
         self._listening = socket.create_server(("127.0.0.1", 0))
         self.address = f"127.0.0.1:{self._listening.getsockname()[1]}"
@@ -31,6 +36,14 @@ class Wiretap:
 
     def close(self) -> None:
         self._listening.close()
+
+    def is_quiet(self) -> bool:
+        """Is all that the nodes have sent counted, and every request answered?"""
+        with self._counting:
+            unread = select.poll()
+            for source in self._unanswered:
+                unread.register(source, select.POLLIN)
+            return not unread.poll(0) and not any(self._unanswered.values())
 
     def _accept(self) -> None:
         while True:
@@ -43,26 +56,33 @@ class Wiretap:
             except OSError:
                 near.close()  # the target is not listening yet; the dialling node will try again
                 continue
+            unanswered: set[int] = set()
+            with self._counting:
+                self._unanswered |= {near: unanswered, far: unanswered}
             for source, sink in ((near, far), (far, near)):
-                threading.Thread(target=self._pass_on, args=(source, sink), daemon=True).start()
+                threading.Thread(target=self._pass_on, args=(source, sink, unanswered), daemon=True).start()
 
-    def _pass_on(self, source: socket.socket, sink: socket.socket) -> None:
+    def _pass_on(self, source: socket.socket, sink: socket.socket, unanswered: set[int]) -> None:
         handshake, rest = True, b""
         try:
-            while received := source.recv(65536):
-                rest += received
-                if handshake and b"\r\n\r\n" in rest:
-                    handshake, rest = False, rest.partition(b"\r\n\r\n")[2]
-                if not handshake:
-                    rest = self._count(rest)
+            while source.recv(1, socket.MSG_PEEK):
+                with self._counting:  # so that `is_quiet` finds each byte either unread or counted
+                    received = source.recv(65536)
+                    rest += received
+                    if handshake and b"\r\n\r\n" in rest:
+                        handshake, rest = False, rest.partition(b"\r\n\r\n")[2]
+                    if not handshake:
+                        rest = self._count(rest, unanswered)
                 sink.sendall(received)
         except OSError:
             pass
         finally:
-            source.close()
-            sink.close()
+            with self._counting:
+                for end in (source, sink):
+                    self._unanswered.pop(end, None)
+                    end.close()
 
-    def _count(self, rest: bytes) -> bytes:
+    def _count(self, rest: bytes, unanswered: set[int]) -> bytes:
         while len(rest) >= RECORD.size:
             end = RECORD.size + RECORD.unpack_from(rest)[0]
             if len(rest) < end:
@@ -71,6 +91,10 @@ class Wiretap:
             while at < end:
                 length, request_id, kind = HEADER.unpack_from(rest, at)
                 at += HEADER.size + length
+                if kind in REQUESTS:
+                    unanswered.add(request_id)
+                elif kind in RESPONSES:
+                    unanswered.discard(request_id)
                 if kind in NAMES:
                     self._count_frame(NAMES[kind], request_id, rest[at - length : at])
             rest = rest[end:]
