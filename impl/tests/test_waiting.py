@@ -24,7 +24,8 @@ def test_a_busy_child_process_expires_no_timeout() -> None:
     async def compute() -> None:
         program = "import time\nwhile time.process_time() < 0.2: pass\nprint()"
         child = await asyncio.create_subprocess_exec(sys.executable, "-Suc", program, stdout=asyncio.subprocess.PIPE)
-        assert child.stdout is not None and await asyncio.wait_for(child.stdout.readline(), 0.1)
+        assert child.stdout is not None
+        await asyncio.wait_for(child.stdout.readline(), 0.1)
         await child.communicate()
 
     run_in_idle_time(compute())
