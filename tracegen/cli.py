@@ -30,7 +30,6 @@ from tracegen.guide.command import coverage_command
 from tracegen.mutants import catalogue, trials
 from tracegen.mutants.auto.command import try_all
 from tracegen.mutants.auto.everywhere import try_everywhere
-from tracegen.mutants.matrix_command import matrix_command
 from tracegen.mutants.option import Broken
 from tracegen.mutants.trials import Trial
 from tracegen.nemesis.inject import Injection
@@ -236,7 +235,6 @@ for name, command in (
     ("shrink", shrink_command),
     ("sim", sim_command),
     ("coverage", coverage_command),
-    ("matrix", matrix_command),
     ("soak", soak_command),
     ("s3", s3_command),
     ("system", system_command),

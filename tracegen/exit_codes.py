@@ -53,11 +53,6 @@ EXIT_CODES: Final = {
         "some run could not be made",
     ),
     "coverage": ExitCodes("done", "", "a scenario is unknown, or could not be simulated"),
-    "matrix": ExitCodes(
-        "every scenario catches a mutant that no cheaper one does",
-        "some scenario catches none: make a mutant for it, or drop it",
-        "some run could not be made",
-    ),
     "soak": ExitCodes(
         "runs were accepted, and none failed",
         "some failed: they are kept, and `tracegen replay` runs them again",

@@ -11,6 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from tracegen import scenario as scenarios
 from tracegen.errors import HarnessError
 from tracegen.mutants import catalogue
 from tracegen.mutants.start import PROGRAM, changed
@@ -26,6 +27,10 @@ def test_a_mutant_fits_the_source_as_it_is_and_leaves_python(name: str) -> None:
         own = [msgspec.to_builtins(change) for change in mutant.change if change.file == file]
         source = (catalogue.SOURCES / file).read_text()
         assert compile(changed(source, own), file, "exec") != compile(source, file, "exec")
+
+
+def test_shown_by_names_a_scenario_that_exists() -> None:
+    assert {catalogue.find(name).shown_by for name in catalogue.names()} <= {"", *scenarios.names()}
 
 
 def test_each_mutant_breaks_a_promise_of_its_own() -> None:

@@ -9,7 +9,7 @@ from tracegen.cli import app
 from tracegen.mutants import catalogue
 from tracegen.scenario import names
 
-COMMANDS = ("run", "list", "describe", "demo", "mutants", "sim", "clean", "soak", "replay", "rejudge", "matrix")
+COMMANDS = ("run", "list", "describe", "demo", "mutants", "sim", "clean", "soak", "replay", "rejudge")
 
 
 def invoke(*arguments: str) -> tuple[int, str]:

@@ -85,7 +85,7 @@ class Run(msgspec.Struct, frozen=True):
     hits: dict[str, int] = {}
 
 
-def scenario_attempts() -> list[Attempt]:
+def _scenario_attempts() -> list[Attempt]:
     """The shipped scenarios that can be simulated, each with its own seed, except those made for one mutant."""
     shipped = map(scenarios.find, scenarios.names())
     return [Attempt(each.seed, each.name) for each in shipped if each.group != "mutants" and can_do("sim", each)]
@@ -97,7 +97,7 @@ def all_attempts() -> list[Attempt]:
         *(Attempt(seed) for seed in SEEDS),
         *(Attempt(seed, STORE) for seed in STORE_SEEDS),
         *(Attempt(seed, INCIDENT + name) for name, seeds in incidents_command.usual_seeds().items() for seed in seeds),
-        *scenario_attempts(),
+        *_scenario_attempts(),
         *(Attempt(seed, LOG_TIER) for seed in LOG_TIER_SEEDS),
         *(Attempt(1, name) for name in (*_CRASHED, ROT)),
         *(Attempt(1, name, is_real=True) for name in ON_REAL_NODES),

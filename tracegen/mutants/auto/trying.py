@@ -81,9 +81,9 @@ class Trials:
         self._run = run
         self._honest_file, self._file = kept / "honest.ndjson", kept / "tried.ndjson"
         self._probed: list[Change] = []
-        self.honest = {each.attempt: each for each in read_lines(self._honest_file, Run)}
+        self.honest = {each.attempt: each for each in _read_lines(self._honest_file, Run)}
         self._runs: defaultdict[str, dict[Attempt, Run]] = defaultdict(dict)
-        for entry in read_lines(self._file, Entry):
+        for entry in _read_lines(self._file, Entry):
             self._note(entry)
 
     def measure(self, attempt: Attempt) -> None:
@@ -91,7 +91,7 @@ class Trials:
         if attempt not in self.honest:
             self._probed = self._probed or _probed(list(self._made.values()))
             self.honest[attempt] = self._run(attempt, self._probed, HONEST_S_MAX)
-            append_line(self._honest_file, self.honest[attempt])
+            _append_line(self._honest_file, self.honest[attempt])
 
     def try_alone(self, made: Made) -> None:
         """Try a mutant in a cheap run where it often makes a difference, then in the run that is most about its module.
@@ -145,7 +145,7 @@ class Trials:
         run = self._run(attempt, [self._made[name].change for name in group], hangs_after_s(self.honest[attempt]))
         if not run.finding or len(group) == 1:
             self._note(Entry(group, run))
-            append_line(self._file, Entry(group, run))
+            _append_line(self._file, Entry(group, run))
         return run if run.finding else None
 
     def _note(self, entry: Entry) -> None:
@@ -163,12 +163,12 @@ def _probed(made: Sequence[Made]) -> list[Change]:
     return [Change(file, source, with_probes(source, by_file[file])) for file, source in sources.items()]
 
 
-def read_lines(file: Path, kind: type[Line]) -> list[Line]:
+def _read_lines(file: Path, kind: type[Line]) -> list[Line]:
     """The results that are kept in a file; none if it is missing."""
     return msgspec.json.Decoder(kind).decode_lines(file.read_bytes()) if file.exists() else []
 
 
-def append_line(file: Path, line: object) -> None:
+def _append_line(file: Path, line: object) -> None:
     """Keep one more result. Threads may share the file."""
     with file.open("ab", buffering=0) as lines:
         lines.write(msgspec.json.encode(line) + b"\n")
