@@ -135,17 +135,15 @@ def test_a_page_that_is_just_being_written_has_not_rotted(
     kept: tuple[Path, dict[str, Register]], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The scrub reads beside the writer, and may find half of a page that is copied back from the log."""
-    file = Path(shutil.copy(kept[0], tmp_path))
-    page, check_file = root_of(file, "registers"), pages.check_file
+    shutil.copy(kept[0], tmp_path)
+    # only the scrub may see the torn page: SQLite's own readers, such as the count at the start, get it from the log
+    (tmp_path / "torn").mkdir()
+    torn, check_file = with_rotten(kept, tmp_path / "torn", "registers"), pages.check_file
     looks: list[bool] = []
 
-    def beside_a_writer(*asked: Any) -> tuple[int, bool]:
+    def beside_a_writer(file: Path, *asked: Any) -> tuple[int, bool]:
         is_torn = not threading.current_thread().name.startswith("registers-writer")
-        if is_torn:
-            flip(file, page, 100, 3)
-        found = check_file(*asked)
-        if is_torn:
-            flip(file, page, 100, 3)
+        found = check_file(torn if is_torn else file, *asked)
         looks.append(found[1])
         return found
 
