@@ -54,6 +54,8 @@ class OpenedDisk:
         self.failed = asyncio.Event()
         self.when_failed: Callable[[], None] = self.failed.set
         self._broken: AmberioError | None = None
+        self._refusal: AmberioError | None = None
+        """What every step and query fails with, once the disk has failed or is closed."""
 
     def claim(self) -> Claim:
         """What the disk records about itself."""
@@ -162,5 +164,5 @@ class OpenedDisk:
         """After a failed fsync the disk's contents are unknown, so nothing may be answered from memory any more."""
         if isinstance(error, InternalError) and self._broken is None:
             log.critical("the disk failed; it is out of service", file=str(self.engine.place), error=str(error))
-            self._broken = DiskFailed(f"{error}; it is out of service here, ask another node")
+            self._broken = self._refusal = DiskFailed(f"{error}; it is out of service here, ask another node")
             self.when_failed()

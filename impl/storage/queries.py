@@ -162,8 +162,8 @@ class Queries(OpenedDisk):
             raise
 
     async def _ask(self, begin: Callable[[], asyncio.Future[Answer]]) -> Answer:
-        if self._broken is not None:
-            raise self._broken
+        if self._refusal is not None:
+            raise self._refusal
         try:
             try:
                 return await begin()

@@ -149,8 +149,8 @@ class Acceptors(Queries):
         return await seen
 
     def read_then(self, path: str, found: Found) -> None:
-        if self._broken is not None:
-            found(self._broken)
+        if self._refusal is not None:
+            found(self._refusal)
             return
         register = self._cache.get(path)
         if register is not None:
@@ -171,8 +171,8 @@ class Acceptors(Queries):
         return committed
 
     def apply_then(self, path: str, slot: int, decide: Decide, done: Done, recover: Recover | None = None) -> None:
-        if self._broken is not None:
-            done(self._broken)
+        if self._refusal is not None:
+            done(self._refusal)
             return
         if self._commits.is_full:
             done(Overloaded(f"{self._commits.jobs} writes wait for the disk already; slow down"))

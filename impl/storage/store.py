@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
-from impl.errors import AmberioError, RegisterLost
+from impl.errors import AmberioError, NotReady, RegisterLost
 from impl.model import Register, slot_of
 from impl.protocol import events
 from impl.protocol.acceptor import Step
@@ -146,6 +146,8 @@ class RegisterStore(Acceptors):
                 arrived: asyncio.Future[Register | AmberioError] = self._loop.create_future()
                 next(iter(self._cold.values())).append(into(arrived))
                 await arrived
+        # a closed engine would fail a late step, and that would count as a failure of the disk
+        self._refusal = self._broken or NotReady("the node is stopping; ask another node")
         self._commits.stop()
         await self._writer.close(self._loop)
         await self._reader.close(self._loop)

@@ -11,7 +11,7 @@ from typing import NoReturn
 import pytest
 
 from impl import metrics
-from impl.errors import AmberioError, DiskFull, Overloaded
+from impl.errors import AmberioError, DiskFull, NotReady, Overloaded
 from impl.model import VIRGIN
 from impl.protocol import events
 from impl.storage import commits, lives
@@ -163,6 +163,18 @@ def test_a_step_that_waits_for_a_cold_read_is_finished_before_the_store_closes(t
 
     (committed,) = asyncio.run(story())
     assert isinstance(committed, Committed) and committed.taken
+
+
+def test_a_closed_store_refuses_late_work_and_reports_no_failure_of_its_disk(tmp_path: Path) -> None:
+    async def story() -> None:
+        async with opened(tmp_path) as store:
+            await store.apply("a", 1, accepting("a", 1))
+        late = store.apply("a", 1, accepting("a", 2)), store.read("cold"), store.remember("counter", 1)
+        errors = await asyncio.wait_for(asyncio.gather(*late, return_exceptions=True), WAIT_S)
+        assert [type(error) for error in errors] == [NotReady] * 3
+        assert not store.is_failed
+
+    asyncio.run(story())
 
 
 def test_a_failed_commit_of_caught_up_slots_leaves_no_hole_in_the_numbers_of_events(
