@@ -35,6 +35,8 @@ REPORT_S: Final = 1.0
 """How long to wait for another node to ship and report, before we ask it."""
 LEFT_S: Final = 10.0
 """How long to wait after asking, before we check the archive ourselves."""
+UNCHOSEN_S: Final = 5.0
+"""How long a head that is accepted here, but not chosen, is left to its writer, which a full round would interrupt."""
 WAITS_MAX: Final = 10_000
 """Limit on the paths for which we remember a waiting time or a retry."""
 SETTLING_MAX: Final = 200_000
@@ -92,6 +94,7 @@ class Archivist:
         self._waits_since_s: dict[str, float] = {}
         self._left: set[str] = set()
         self._asked: set[str] = set()
+        self._unchosen_since: dict[str, tuple[int, float]] = {}
         self._confirmed_since: dict[str, tuple[int, float]] = {}
         self._pause_s = 0.0
         self._paused_until_s = 0.0
@@ -180,6 +183,8 @@ class Archivist:
             self._again.pop(gone, None)
             self._left.discard(gone)
             self._asked.discard(gone)
+        for gone in self._unchosen_since.keys() - waiting:
+            del self._unchosen_since[gone]
 
     @property
     def ships(self) -> int:
@@ -239,6 +244,8 @@ class Archivist:
             generation = (await self._store.read(path)).generation
             # the node that should ship may not have this head, if it was down when it was written
             shipped = await self._shipper.ship(path, may_send=is_ours or path in self._left)
+            if shipped is not None and shipped.generation < generation:
+                await self._resolve_if_abandoned(path, generation)
         except Exception as error:  # a failure of one path must not block the others
             self.failures += 1
             if not isinstance(error, AmberioError):
@@ -256,6 +263,16 @@ class Archivist:
                 self._waits_since_s[path] = self._clock.monotonic_s()
             if shipped is None and len(self._left) < WAITS_MAX:
                 self._left.add(path)
+
+    async def _resolve_if_abandoned(self, path: str, generation: int) -> None:
+        """The head here is newer than the chosen one. If its write has failed, no shipment takes it off the queue."""
+        now_s = self._clock.monotonic_s()
+        noted = self._unchosen_since.get(path)
+        if noted is not None and noted[0] == generation:
+            if now_s - noted[1] >= UNCHOSEN_S:
+                await self._shipper.resolve(path)
+        elif noted is not None or len(self._unchosen_since) < WAITS_MAX:
+            self._unchosen_since[path] = generation, now_s
 
     async def _failed(self, path: str, generation: int, error: Exception) -> None:
         """Set the head aside if it is the cause; otherwise pause all shipping, or back off for this path.

@@ -101,6 +101,10 @@ class Shipper:
         async with self._turn(path):
             return await self._ship(path, None, may_send)
 
+    async def resolve(self, path: str) -> None:
+        """Have a head that only a minority has accepted either chosen or replaced. Raises what a write does."""
+        await self._reader.chosen_again(path)
+
     async def through(self, path: str, known: Known) -> None:
         """Ship the head that a write has just chosen, before its client is answered.
 

@@ -1,0 +1,36 @@
+"""A node's archive backlog empties without healing, and without any request of a client."""
+
+from functools import partial
+
+import pytest
+from msgspec.structs import replace
+
+from impl.model import NO_BALLOT, Ballot
+from impl.protocol.acceptor import on_accept
+from impl.protocol.messages import Accept
+from tracegen.archive.shape import ArchiveShape
+from tracegen.backend.sim.incidents import run
+from tracegen.backend.sim.incidents.site import Incident, Site, until
+from tracegen.backend.sim.inside import Inside
+from tracegen.scenario import ClusterShape
+
+
+@pytest.mark.parametrize("rank", [0, 2], ids=["at the node that ships", "at another replica"])
+def test_a_put_that_only_one_replica_accepted_leaves_its_backlog(rank: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def script(site: Site) -> None:
+        await site.put("a", size_bytes=1)
+        await site.until_shipped()
+        slot, group = site.running("n1").node.locate("a")
+        node = group.nodes[rank]
+        store = Inside(site.running(node)).store
+        chosen = await site.at(node, store.read("a"))
+        assert chosen.head is not None
+        head = replace(chosen.head, generation=chosen.generation + 1)
+        accept = Accept("a", Ballot(chosen.promised.round + 1, node), head, NO_BALLOT)
+        await site.at(node, store.apply("a", slot, partial(on_accept, request=accept)))
+        assert store.backlog.registers == 1
+        await until("the backlog is empty", lambda: store.backlog.registers == 0)
+
+    incident = Incident(script, ClusterShape(3, 3, 2, heal_every_s=0.0), ArchiveShape("s3", "write_back"))
+    monkeypatch.setattr(run, "INCIDENTS", {"unchosen": incident})
+    assert run.simulate("unchosen", 1) == []
