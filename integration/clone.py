@@ -1,17 +1,10 @@
 """Runs the commands of the documents in a directory that looks like a clone, and keeps what they write."""
 
-import re
-import shutil
 import subprocess
 import sys
 from pathlib import Path
-from typing import Final
-
-import pytest
 
 from integration.test_documents import ROOT
-
-TRIES_MAX: Final = 3
 
 
 class Clone:
@@ -25,11 +18,5 @@ class Clone:
         (place / ".venv").symlink_to(sys.prefix)
 
     def run(self, command: str) -> subprocess.CompletedProcess[str]:
-        """Run a command line. On a busy machine, faults may find nothing to disturb; the command is then repeated."""
-        for _ in range(TRIES_MAX):
-            ended = subprocess.run(command, shell=True, cwd=self.place, capture_output=True, text=True, check=False)
-            if "inadequate" not in ended.stdout:
-                return ended
-            for made in re.findall(r"--out (\S+)", command):
-                shutil.rmtree(self.place / made)
-        pytest.skip(f"this machine is too busy: {command} found nothing to disturb {TRIES_MAX} times")
+        """Run a command line."""
+        return subprocess.run(command, shell=True, cwd=self.place, capture_output=True, text=True, check=False)

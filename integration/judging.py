@@ -10,7 +10,7 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 from typing import Any, Final
@@ -23,12 +23,10 @@ from impl.model import slot_of
 from tracegen import scenario as scenarios
 from tracegen.backend.sim.session import simulate
 from tracegen.places import RunPlaces
-from tracegen.writing import to_toml
 
 ROOT: Final = Path(__file__).parent.parent
 SCENARIO: Final = str(Path(__file__).parent / "corpus.toml")
 WITH_KILLS: Final = str(Path(__file__).parent / "corpus-with-kills.toml")
-ATTEMPTS: Final = 5
 LATER: Final = 1e7  # more than the number of events in a run
 SLOTS: Final = 2**31  # so many that each path has its own
 BIN: Final = Path(sys.executable).parent
@@ -167,30 +165,14 @@ def _line(node: str, incarnation: int, seq: int, kind: str, fields: Fields) -> s
 
 
 def run_of_processes(folder: Path, scenario: str, *, seed: int = 3, mutants: Sequence[str] = ()) -> Path:
-    """Make a run with real processes.
-
-    On a busy machine, clients get less done, and a fault may find too little to disturb. The run then reports itself
-    inadequate, and is repeated with the next seed and twice the time.
-    """
-    output = ""
-    for attempt in range(seed, seed + ATTEMPTS):
-        shutil.rmtree(folder, ignore_errors=True)
-        command = [str(BIN / "tracegen"), "run", scenario, "--seed", str(attempt), "--out", str(folder)]
-        for mutant in mutants:
-            command += ["--mutant", mutant]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=400, cwd=ROOT)
-        if done.returncode in (0, 1):
-            return folder
-        output = f"exit code {done.returncode}\n{done.stdout}\n{done.stderr}"
-        scenario = _twice_as_long(scenario, folder.with_name(f"{Path(scenario).stem}.toml"))
-    raise AssertionError(f"no run in {ATTEMPTS} is evidence; the last one: {output}")
-
-
-def _twice_as_long(scenario: str, file: Path) -> str:
-    short = scenarios.find(scenario)
-    faults = tuple(replace(fault, at_s=2 * fault.at_s, for_s=2 * fault.for_s) for fault in short.faults)
-    file.write_text(to_toml(replace(short, duration_s=2 * short.duration_s, faults=faults)))
-    return str(file)
+    """Make a run with real processes."""
+    shutil.rmtree(folder, ignore_errors=True)
+    command = [str(BIN / "tracegen"), "run", scenario, "--seed", str(seed), "--out", str(folder)]
+    for mutant in mutants:
+        command += ["--mutant", mutant]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=400, cwd=ROOT)
+    assert done.returncode in (0, 1), f"exit code {done.returncode}\n{done.stdout}\n{done.stderr}"
+    return folder
 
 
 def run_of_simulator(folder: Path, scenario: str, *, seed: int = 3, mutants: Sequence[str] = ()) -> Path:

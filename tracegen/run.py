@@ -23,7 +23,7 @@ from tracegen.backend.face import Cluster
 from tracegen.errors import HarnessError
 from tracegen.history import Recorder, RunClock
 from tracegen.nemesis.inject import Injection, inject
-from tracegen.operations import Listed
+from tracegen.operations import LISTS, Listed
 from tracegen.places import RunPlaces
 from tracegen.report import OPERATIONS_MIN, OVERLAPPING_MIN, Evidence, RunReport, reasons_against
 from tracegen.scenario import Scenario
@@ -36,7 +36,7 @@ from tracegen.systems.amberio.discarded import discarded
 from tracegen.systems.amberio.drills.drill import Drill
 from tracegen.systems.amberio.drills.operators import Operators, RemoteOperators
 from tracegen.systems.amberio.forgetting import forgotten_early, recorded_in_vain
-from tracegen.systems.amberio.probes import coordinator_of
+from tracegen.systems.amberio.probes import RESPONSE_S, coordinator_of, until_connected
 from tracegen.systems.amberio.workload.alive import await_answers, write_everywhere
 from tracegen.systems.amberio.workload.api import api_of
 from tracegen.systems.amberio.workload.client import Client, Shared
@@ -48,6 +48,7 @@ from tracegen.systems.amberio.workload.mix import Script
 from tracegen.systems.amberio.workload.pace import Appointments, Arrivals, Pace, think
 from tracegen.systems.amberio.workload.revocations import Revocations
 from tracegen.systems.amberio.workload.settings_race import SettingsRace
+from tracegen.timetable import FIXED, ElasticTimetable
 from tracegen.unnoticed import noticed
 from tracegen.writing import to_toml
 
@@ -98,7 +99,7 @@ async def carry_out(
     # the history gets its name last: the checker judges no run without one
     unfinished = places.history.with_suffix(".part")
     recorder = Recorder(unfinished, clock or RunClock())
-    run = _Run(scenario, seed, cluster, recorder, notify)
+    run = _Run(scenario, seed, cluster, recorder, notify, backend)
     try:
         try:
             await run.start(operators or RemoteOperators(cluster, scenario.cluster, str(seed)))
@@ -117,7 +118,7 @@ async def carry_out(
         run.check_forgetting(places)
     if places.archive_changes.is_file():
         run.check_archive_writes(places)
-    report = run.report(places, backend, mutants)
+    report = run.report(places, mutants)
     encode = msgspec.json.encode
     places.scenario.write_text(to_toml(dataclasses.replace(scenario, seed=seed)), encoding="utf-8")
     places.faults.write_bytes(b"".join(encode(injection) + b"\n" for injection in run.injections))
@@ -138,7 +139,10 @@ def _unchecked(scenario: Scenario, backend: str) -> tuple[str, ...]:
 class _Run:
     """The stages of a run, and its results so far."""
 
-    def __init__(self, scenario: Scenario, seed: int, cluster: Cluster, recorder: Recorder, notify: Notify) -> None:
+    def __init__(
+        self, scenario: Scenario, seed: int, cluster: Cluster, recorder: Recorder, notify: Notify, backend: str
+    ) -> None:
+        self._backend = backend
         self._scenario = scenario
         self._seed = seed
         self._cluster = cluster
@@ -154,6 +158,7 @@ class _Run:
         self._seconds: dict[str, float] = {}
         self._striking: dict[str, str] = {}
         self._load_from_us = 0
+        self._elastic: ElasticTimetable | None = None
         self._stopped: tuple[str, ...] = ()
         self._archive_keys: ArchiveKeys | None = None
         self.injections: list[Injection] = []
@@ -162,6 +167,8 @@ class _Run:
         with self._stage("start"):
             self._notify(f"starting {len(self._cluster.nodes)} nodes")
             await self._cluster.start(existing(self._shared, self._scenario.archive.holds))
+            if self._backend != "sim":
+                await until_connected(self._cluster)
             await self._shared.api.begin(self._cluster)
             if self._scenario.workload.versioning != "off":
                 await write_first(self._shared, self._scenario.archive)
@@ -181,10 +188,14 @@ class _Run:
         """Load the cluster while faults are injected. Returns when both are over and every fault is healed."""
         with self._stage("load"):
             self._load_from_us = self._recorder.clock.now_us()
+            faults = plan(self._scenario, self._seed)
+            if elastic := self._elastic_timetable(faults):
+                self._elastic = elastic
+                self._shared.is_load_extended = lambda: not elastic.is_load_over
             ticking = asyncio.create_task(self._report_progress())
             try:
                 async with asyncio.TaskGroup() as tasks:
-                    strikes = [tasks.create_task(self._strike(fault)) for fault in plan(self._scenario, self._seed)]
+                    strikes = [tasks.create_task(self._strike(fault)) for fault in faults]
                     tasks.create_task(self._load())
             except* HarnessError as group:
                 raise group.exceptions[0] from None
@@ -262,7 +273,7 @@ class _Run:
             events = archive.archive_events(places.traces)
             self._problems += settled_early(events, self._scenario.archive.request_life_s)[:ACCUSATIONS_MAX]
 
-    def report(self, places: RunPlaces, backend: str, mutants: Sequence[str]) -> RunReport:
+    def report(self, places: RunPlaces, mutants: Sequence[str]) -> RunReport:
         recorder, scenario, nodes = self._recorder, self._scenario, self._cluster.nodes
         outcomes = {name: recorder.outcomes[name] for name in ("ok", "failed", "unknown")}
         evidence = Evidence(
@@ -272,7 +283,7 @@ class _Run:
             traced_nodes=frozenset(file.name.split(".")[0] for file in places.traces.glob("*.ndjson")),
             nodes=nodes,
             operations_min=1 if scenario.operations else OPERATIONS_MIN,
-            overlapping_min=1 if scenario.operations or backend == "sim" else OVERLAPPING_MIN,
+            overlapping_min=1 if scenario.operations or self._backend == "sim" else OVERLAPPING_MIN,
         )
         inadequate = reasons_against(evidence)
         strange = [
@@ -285,11 +296,11 @@ class _Run:
             scenario=scenario.name,
             says=scenario.says,
             seed=self._seed,
-            backend=backend,
+            backend=self._backend,
             manifest=MANIFEST_NAME if scenario.cluster.changes == "none" else MEMBERSHIP_MANIFEST_NAME,
             started_ms=recorder.clock.epoch_ms_at_zero_us,
             epoch_ms_at_zero_us=recorder.clock.epoch_ms_at_zero_us,
-            duration_s=scenario.duration_s,
+            duration_s=self._duration_s,
             nodes=nodes,
             replication={
                 "factor": scenario.cluster.factor,
@@ -299,7 +310,7 @@ class _Run:
             adequate=not inadequate,
             inadequate=inadequate,
             problems=self._problems + strange,
-            unchecked=(*_unchecked(scenario, backend), *(self._operators.late if self._operators else ())),
+            unchecked=(*_unchecked(scenario, self._backend), *(self._operators.late if self._operators else ())),
             operations={"total": recorder.operations, **outcomes},
             kinds=dict(recorder.kinds),
             stages=self._seconds,
@@ -321,10 +332,38 @@ class _Run:
         is_import_refused = "archive_refuse" in nemeses and self._scenario.archive.holds
         return [*(_DISK_FAILED if "disk_error" in nemeses else ()), *(["ArchiveRefused"] if is_import_refused else ())]
 
+    @property
+    def _duration_s(self) -> float:
+        """How long the load lasts, with the delays so far."""
+        planned_s = self._scenario.duration_s
+        return round(planned_s + self._elastic.delay_s, 1) if self._elastic else planned_s
+
+    def _elastic_timetable(self, faults: Sequence[PlannedFault]) -> ElasticTimetable | None:
+        """None if the planned times hold: in virtual time, or if a listed write and a fault would await each other."""
+        is_listed = bool(self._scenario.operations)
+        if self._backend == "sim" or (is_listed and any(fault.spec.when == "mid_write" for fault in faults)):
+            return None
+        return ElasticTimetable(
+            faults,
+            operations=lambda: self._recorder.operations,
+            overlapping_min=0 if is_listed else OVERLAPPING_MIN,
+            until_connected=lambda: until_connected(self._cluster),
+            has_enough_load=lambda: is_listed or self._has_enough_load(),
+        )
+
+    def _has_enough_load(self) -> bool:
+        mix = self._scenario.workload.mix
+        only_reads = all(kind.startswith("get") or kind in LISTS for kind in mix if mix[kind])
+        return (
+            self._recorder.outcomes["ok"] >= OPERATIONS_MIN
+            and (only_reads or self._recorder.writes_acknowledged > 0)
+            and (self._scenario.cluster.apis != "iam" or self._revocations.has_revoked)
+        )
+
     async def _load(self) -> None:
         duration_s = self._scenario.duration_s
         try:
-            async with asyncio.timeout(duration_s + LOAD_GRACE_S), asyncio.TaskGroup() as tasks:
+            async with asyncio.timeout(duration_s + LOAD_GRACE_S) as timeout, asyncio.TaskGroup() as tasks:
                 if self._scenario.workload.settings_every_s:
                     tasks.create_task(self._change_settings())
                 if self._scenario.cluster.apis == "iam":
@@ -333,6 +372,10 @@ class _Run:
                     self._follow_the_list(tasks)
                 else:
                     self._draw_the_load(tasks)
+                if self._elastic:
+                    timeout.reschedule(None)
+                    await self._elastic.end_load(duration_s)
+                    timeout.reschedule(asyncio.get_running_loop().time() + LOAD_GRACE_S)
         except TimeoutError:
             raise HarnessError(
                 f"clients still wait {LOAD_GRACE_S:g} s after the load's end; use a shorter deadline_s"
@@ -349,7 +392,7 @@ class _Run:
         if load.loop == "open":
             arrivals = Arrivals(load.rate_per_s, random.Random(f"{self._seed}/arrivals"))
             pace = arrivals.pace
-            tasks.create_task(arrivals.run(duration_s, len(homes)))
+            tasks.create_task(arrivals.run(duration_s, len(homes), self._shared.is_load_extended))
         for name, home in homes:
             tasks.create_task(Client(name, home, self._shared).run(until_us, pace))
 
@@ -357,19 +400,20 @@ class _Run:
         listed: defaultdict[str, list[Listed]] = defaultdict(list)
         for operation in self._scenario.operations:
             listed[operation.client].append(operation)
-        pace = Appointments().pace
+        pace = Appointments(self._elastic.until if self._elastic else None).pace
         for name, own in listed.items():
             script = Script(own, self._shared.prefix)
             tasks.create_task(Client(name, own[0].node, self._shared, script).run(FOREVER_US, pace))
 
     async def _strike(self, fault: PlannedFault) -> Injection:
-        hottest = self._shared.keys[0]
+        hottest, timetable = self._shared.keys[0], self._elastic or FIXED
         injection, problem = await inject(
             fault,
             self._cluster,
             self._recorder,
-            lambda: coordinator_of(hottest, self._cluster),
+            lambda: coordinator_of(hottest, self._cluster, timetable.timeout_s(RESPONSE_S)),
             lambda text: self._striking.update({fault.name: text}),
+            timetable,
         )
         self._striking.pop(fault.name, None)
         if problem is not None:
@@ -379,8 +423,8 @@ class _Run:
     async def _report_progress(self) -> None:
         clock = asyncio.get_running_loop().time
         start_s = clock()
-        duration_s = self._scenario.duration_s
         while True:
+            duration_s = self._duration_s
             passed_s = min(clock() - start_s, duration_s)
             faults = f"; {', '.join(self._striking.values())}" if self._striking else ""
             self._notify(f"load {passed_s:.0f} of {duration_s:g} s, {self._recorder.operations} operations{faults}")

@@ -1,7 +1,7 @@
 """The interface of a nemesis, and what it gets."""
 
 import asyncio
-from collections.abc import Awaitable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final, Protocol
 
@@ -9,6 +9,7 @@ from tracegen.backend.face import Cluster, Crossing
 from tracegen.errors import StruckAgain
 from tracegen.fault_spec import FaultSpec
 from tracegen.schedule import Link
+from tracegen.timetable import POLL_S
 
 PATIENCE_S: Final = 0.3  # the time-out for a request over a stalled link
 
@@ -23,7 +24,10 @@ class Seen:
 
 @dataclass(frozen=True)
 class Scene:
-    """One injection: the nodes and links that it hits, how, and until when, in seconds on the event loop's clock."""
+    """One injection: the nodes and links that it hits, how, and until when, in seconds on the event loop's clock.
+
+    It goes on after `end_s` for as long as `is_extended` says so.
+    """
 
     cluster: Cluster
     spec: FaultSpec
@@ -31,10 +35,13 @@ class Scene:
     links: tuple[Link, ...]
     end_s: float
     seed: str
+    is_extended: Callable[[], bool] = lambda: False
 
     async def wait_out(self) -> None:
         """Sleep until the fault's end."""
         await asyncio.sleep(max(0.0, self.end_s - asyncio.get_running_loop().time()))
+        while self.is_extended():  # noqa: ASYNC110 # it depends on the clock, too
+            await asyncio.sleep(POLL_S)
 
 
 class Nemesis(Protocol):
@@ -43,7 +50,10 @@ class Nemesis(Protocol):
     async def strike(self, scene: Scene) -> None: ...
 
     async def hold(self, scene: Scene) -> Seen:
-        """Check with a probe that the fault takes effect, and let it last until `scene.end_s`."""
+        """Check with a probe that the fault takes effect, and let it last until `scene.end_s`.
+
+        To extend the fault, it is called again with a later end, except for those in `inject.ONE_SHOT`.
+        """
         ...
 
     async def heal(self, scene: Scene) -> None: ...

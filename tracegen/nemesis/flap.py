@@ -11,21 +11,24 @@ PROBE_S: Final = 0.15
 class Flap:
     """See `face.Nemesis`. It takes effect if links were seen down in a down period, and up in an up period."""
 
+    def __init__(self) -> None:
+        self._is_down = True
+
     async def strike(self, scene: Scene) -> None:
         self._down(scene)
 
     async def hold(self, scene: Scene) -> Seen:
         clock = asyncio.get_running_loop().time
-        is_down, downs, ups = True, 0, 0
+        downs, ups = 0, 0
         while clock() < scene.end_s:
             turn_s = min(clock() + scene.spec.period_s, scene.end_s)
             crossings = await try_all(scene, scene.links, min(PROBE_S, scene.spec.period_s))
             answered = [crossing.result == "answered" for crossing in crossings]
-            downs += is_down and not any(answered)
-            ups += not is_down and all(answered)
+            downs += self._is_down and not any(answered)
+            ups += not self._is_down and all(answered)
             await asyncio.sleep(max(0.0, turn_s - clock()))
-            is_down = not is_down
-            if is_down:
+            self._is_down = not self._is_down
+            if self._is_down:
                 self._down(scene)
             else:
                 open_all(scene)

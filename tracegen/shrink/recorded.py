@@ -66,7 +66,9 @@ def recorded(places: RunPlaces) -> Scenario:
     history, injections = places.history.read_bytes(), places.faults.read_bytes()
     operations = msgspec.json.Decoder(Operation).decode_lines(history)
     struck = {each.name: each for each in msgspec.json.Decoder(Injection).decode_lines(injections)}
-    faults = tuple(_fault(planned, struck.get(planned.name)) for planned in plan(scenario, report.seed))
+    faults = tuple(
+        _fault(planned, struck.get(planned.name), report.load_from_us) for planned in plan(scenario, report.seed)
+    )
     listed = list_operations(operations, scenario, report.load_from_us)
     return replace(
         scenario,
@@ -151,8 +153,11 @@ def _kind(operation: Operation) -> str:
     return word + asked.get(operation.condition, "")
 
 
-def _fault(planned: PlannedFault, injection: Injection | None) -> FaultSpec:
+def _fault(planned: PlannedFault, injection: Injection | None, load_from_us: int) -> FaultSpec:
     """The fault with the actual target and time."""
     hit = planned.nodes or (injection.nodes if injection else ())
     target = "+".join(hit) if hit and planned.spec.target != "all" else planned.spec.target
-    return replace(planned.spec, at_s=planned.start_s, jitter_s=0.0, times=1, every_s=0.0, target=target)
+    at_s, for_s = planned.start_s, planned.spec.for_s
+    if injection and injection.held_s:
+        at_s, for_s = (injection.start_us - load_from_us) / 1e6, max(for_s, injection.held_s)
+    return replace(planned.spec, at_s=at_s, for_s=for_s, jitter_s=0.0, times=1, every_s=0.0, target=target)

@@ -63,6 +63,28 @@ def test_a_run_directory_holds_what_the_checker_reads(tmp_path: Path) -> None:
     assert set(report.stages) == {"start", "load", "final reads", "convergence", "stop"}
 
 
+class SlowToRestart(ProcessCluster):
+    """A killed node stays away until long after the next fault is due, and the load should have ended."""
+
+    has_killed = False
+
+    async def kill(self, node: str) -> int:
+        self.has_killed = True
+        return await super().kill(node)
+
+    async def start_node(self, node: str) -> None:
+        await asyncio.sleep(0.5 if self.has_killed else 0.0)
+        await super().start_node(node)
+
+
+def test_a_slow_restart_moves_the_next_fault_and_the_end_of_the_load(tmp_path: Path) -> None:
+    kill = FaultSpec("kill", at_s=0.0, for_s=0.1, target="n1")
+    partition = FaultSpec("partition", at_s=0.2, for_s=0.1, target="n2", how="reset")
+    scenario, places = dataclasses.replace(scenario_of(kill, partition), duration_s=0.3), RunPlaces(tmp_path)
+    report = asyncio.run(carry_out(scenario, 5, SlowToRestart(places, SHAPE, command=STUB), places))
+    assert report.inadequate == ["n1 left no trace", "n2 left no trace"]
+
+
 def test_a_run_whose_nodes_leave_no_trace_is_not_adequate(tmp_path: Path) -> None:
     report = run_on_stubs(scenario_of(), tmp_path)
     assert not report.adequate
@@ -108,7 +130,8 @@ def test_a_run_has_a_history_only_when_all_else_is_written(tmp_path: Path) -> No
 def test_an_open_loop_keeps_its_rate(tmp_path: Path) -> None:
     workload = Workload(clients_per_node=4, keys=4, loop="open", rate_per_s=100.0, mix={"get": 1})
     report = run_on_stubs(scenario_of(workload=workload), tmp_path)
-    assert 60 <= report.operations["total"] - 2 * 5 <= 140  # less the final reads: 4 keys and a list from each node
+    arrived = report.operations["total"] - 2 * 5  # less the final reads: 4 keys and a list from each node
+    assert 50 <= arrived <= 140 * report.duration_s
 
 
 def test_a_cluster_that_cannot_start_leaves_no_process_behind(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from docker import DockerClient
     from docker.models.containers import Container
 
-END_S: Final = 15
+END_S: Final = 60
 _KILLED_BY: Final = 128
 """If a signal ends a process, the engine reports this number plus the signal's as its exit code."""
 

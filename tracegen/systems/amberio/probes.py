@@ -2,6 +2,8 @@
 
 import asyncio
 from collections.abc import Callable
+from contextlib import closing, suppress
+from itertools import product
 from pathlib import Path
 from typing import Final
 
@@ -13,8 +15,12 @@ from tracegen.errors import HarnessError, Lost, NotSent
 from tracegen.places import last_lines
 
 HEALTH: Final = "/_/api/v1/healthz"
-READY_S: Final = 30.0
+READY_S: Final = 120.0
+CONNECTED_S: Final = 30.0
+RESPONSE_S: Final = 1.0
+"""How long a node may take to respond on an idle machine."""
 POLL_S: Final = 0.02
+NO_QUORUM: Final = b'"NoQuorum"'
 IS_OUT: Final = (b"is not a member", b"leaving: ")
 """What a node says that has yet to be added, or is being removed."""
 
@@ -24,7 +30,7 @@ def says_ready(answer: Answer) -> bool:
 
     One that is catching up counts, too: it serves, and faults must be able to meet it then.
     """
-    return answer.status == 200 or any(reason in answer.body for reason in (b'"NoQuorum"', b"catching up: ", *IS_OUT))
+    return answer.status == 200 or any(reason in answer.body for reason in (NO_QUORUM, b"catching up: ", *IS_OUT))
 
 
 async def until_ready(node: str, address: tuple[str, int], death: Callable[[], str | None], log: Path) -> None:
@@ -39,7 +45,7 @@ async def until_ready(node: str, address: tuple[str, int], death: Callable[[], s
             if died is not None:
                 raise HarnessError(died)
             try:
-                answer = await connection.request("GET", HEALTH, (), None, 1.0)
+                answer = await connection.request("GET", HEALTH, (), None, 5 * RESPONSE_S)
             except (NotSent, Lost) as error:
                 result = str(error)
             else:
@@ -52,13 +58,32 @@ async def until_ready(node: str, address: tuple[str, int], death: Callable[[], s
     raise HarnessError(f"{node} is not ready after {READY_S:g} s; it says: {result}{last_lines(log)}")
 
 
-async def coordinator_of(path: str, cluster: Cluster) -> str:
+async def until_connected(cluster: Cluster) -> None:
+    """Wait until each node responds and reaches a quorum. Gives up after CONNECTED_S, or if a node is not running."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(CONNECTED_S):
+            while all(cluster.state(node) == "running" for node in cluster.nodes):
+                if all(await asyncio.gather(*(_is_connected(cluster, node) for node in cluster.nodes))):
+                    return
+                await asyncio.sleep(5 * POLL_S)
+
+
+async def _is_connected(cluster: Cluster, node: str) -> bool:
+    with closing(cluster.connection(node)) as connection:
+        try:
+            return NO_QUORUM not in (await connection.request("GET", HEALTH, (), None, CONNECTED_S)).body
+        except (NotSent, Lost):
+            return False
+
+
+async def coordinator_of(path: str, cluster: Cluster, timeout_s: float = RESPONSE_S) -> str:
     """The preferred replica of a path, according to the cluster. Raises HarnessError if no node answers."""
     reasons = []
-    for node in cluster.nodes:
+    # first in haste, so that a paused node does not use up the time
+    for limit_s, node in product(sorted({RESPONSE_S, timeout_s}), cluster.nodes):
         connection = cluster.connection(node)
         try:
-            answer = await connection.request("GET", f"/_/api/v1/slots/resolve?path={path}", (), None, 1.0)
+            answer = await connection.request("GET", f"/_/api/v1/slots/resolve?path={path}", (), None, limit_s)
             return msgspec.json.decode(answer.body, type=_Resolved).replicas[0]
         except (NotSent, Lost, msgspec.MsgspecError, IndexError) as error:
             reasons.append(f"{node}: {error}")

@@ -37,7 +37,7 @@ from tracegen.systems.amberio.node_config import NO_SECTIONS, Site, disks_below,
 from tracegen.systems.amberio.probes import HEALTH, until_ready
 
 SERVER: Final = (sys.executable, "-m", "impl.server")
-END_S: Final = 15.0
+END_S: Final = 60.0
 
 
 class _Node:

@@ -26,7 +26,7 @@ from tracegen.systems.amberio.archive.metadata import GENERATION
 
 BUCKET: Final = "archive"
 SERVER: Final = (sys.executable, "-m", "tracegen.systems.amberio.archive.s3_server")
-READY_S: Final = 30.0
+READY_S: Final = 120.0
 POLL_S: Final = 0.02
 READ_S: Final = 30.0
 _SOMEBODY: Final = (("authorization", "AWS4-HMAC-SHA256 Credential=harness/20260101/us-east-1/s3/aws4_request"),)

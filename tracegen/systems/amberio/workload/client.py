@@ -3,7 +3,7 @@
 import hashlib
 import random
 from collections import Counter, defaultdict, deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import islice
 from typing import Final
@@ -68,6 +68,8 @@ class Shared:
     """The newest versions of each path that clients have seen, including deleted ones."""
     retries: int = 0
     unexpected: Counter[str] = field(default_factory=Counter)
+    is_load_extended: Callable[[], bool] = lambda: False
+    """Must the load go on, even if its planned time has passed?"""
 
     def note_unexpected(self, line: str) -> None:
         if line in self.unexpected or len(self.unexpected) < UNEXPECTED_KEPT:
@@ -91,12 +93,12 @@ class Client:
         self._count = 0
 
     async def run(self, until_us: int, pace: Pace) -> None:
-        """Carry out operations until the run's clock reaches `until_us`, or none are left. Completes the last one."""
+        """Carry out operations until none are left, or the load ends: at `until_us`, unless it is extended."""
         now_us = self._shared.recorder.clock.now_us
         try:
             while (intention := self._source.next()) is not None:
                 await pace(intention)
-                if now_us() >= until_us:
+                if now_us() >= until_us and not self._shared.is_load_extended():
                     return
                 await self._perform(intention)
         finally:

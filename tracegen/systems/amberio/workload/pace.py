@@ -19,15 +19,22 @@ async def think(intention: Intention) -> None:
 
 
 class Appointments:
-    """Listed operations: each has its time, in seconds from now. A client that is late continues at once."""
+    """Listed operations: each has its time, in seconds from now. A client that is late continues at once.
 
-    def __init__(self) -> None:
+    `until` waits for such a time in a run that may fall behind its plan.
+    """
+
+    def __init__(self, until: Callable[[float], Awaitable[None]] | None = None) -> None:
+        self._until = until or self._sleep_until
         self._clock = asyncio.get_running_loop().time
         self._from_s = self._clock()
 
     async def pace(self, intention: Intention) -> None:
         assert intention.listed is not None, f"a {intention.kind} that nobody listed"
-        await asyncio.sleep(max(0.0, self._from_s + intention.listed.at_s - self._clock()))
+        await self._until(intention.listed.at_s)
+
+    async def _sleep_until(self, at_s: float) -> None:
+        await asyncio.sleep(max(0.0, self._from_s + at_s - self._clock()))
 
 
 class Arrivals:
@@ -42,12 +49,12 @@ class Arrivals:
         self._backlog: asyncio.Queue[None] = asyncio.Queue(BACKLOG_MAX)
         self.shed = 0
 
-    async def run(self, duration_s: float, clients: int) -> None:
-        """Let operations arrive for this long. Then wake all waiting clients, so that they notice the load's end."""
+    async def run(self, duration_s: float, clients: int, is_extended: Callable[[], bool]) -> None:
+        """Let operations arrive for this long, and while `is_extended`. Then wake all clients, so that they stop."""
         clock = asyncio.get_running_loop().time
         next_s = clock()
         end_s = next_s + duration_s
-        while (next_s := next_s + self._draw.expovariate(self._rate_per_s)) < end_s:
+        while (next_s := next_s + self._draw.expovariate(self._rate_per_s)) < end_s or is_extended():
             await asyncio.sleep(max(0.0, next_s - clock()))
             if self._backlog.full():
                 self.shed += 1

@@ -64,6 +64,11 @@ class Revocations:
         self._problems: dict[str, str] = {}
         self._end_s = 0.0
 
+    @property
+    def has_revoked(self) -> bool:
+        """Has any revocation been acknowledged?"""
+        return any(holder.is_answered for holder in self._holders)
+
     async def run(self, duration_s: float) -> None:
         """Grant, revoke and try for so long."""
         self._end_s = asyncio.get_running_loop().time() + duration_s
@@ -79,7 +84,7 @@ class Revocations:
                 await asyncio.sleep(PROBE_S)
             else:
                 self._problems[node] = f"{node} neither admits nor refuses {holder.name}, though all faults are healed"
-        unproven = [] if any(holder.is_answered for holder in self._holders) else ["no revocation was ever answered"]
+        unproven = [] if self.has_revoked else ["no revocation was ever answered"]
         return [*self._problems.values(), *unproven]
 
     async def _administer(self) -> None:
@@ -157,7 +162,7 @@ class Revocations:
 
     async def _goes_on(self, mean_pause_s: float) -> bool:
         await asyncio.sleep(self._chance.uniform(0, 2 * mean_pause_s))
-        return asyncio.get_running_loop().time() < self._end_s
+        return asyncio.get_running_loop().time() < self._end_s or self._shared.is_load_extended()
 
     def _any_node(self) -> str:
         return self._chance.choice(self._shared.cluster.nodes)

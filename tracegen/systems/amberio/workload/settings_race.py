@@ -58,7 +58,7 @@ class SettingsRace:
 
     async def _goes_on(self, mean_pause_s: float, end_s: float) -> bool:
         await asyncio.sleep(self._chance.uniform(0, 2 * mean_pause_s))
-        return asyncio.get_running_loop().time() < end_s
+        return asyncio.get_running_loop().time() < end_s or self._shared.is_load_extended()
 
     async def _ask(self, node: str, method: str, body: bytes | None) -> Answer | None:
         with closing(self._shared.cluster.connection(node)) as connection:
