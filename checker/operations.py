@@ -5,6 +5,8 @@ Times are microseconds on one clock; `return_us` is None for an operation whose 
 line, from its first attempt's invoke to its last one's return, however often it was sent.
 """
 
+from collections import Counter
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Literal, TypeVar
 
@@ -13,6 +15,8 @@ import msgspec
 from checker.errors import CannotCheck
 
 HISTORY = "history.ndjson"
+DECLINED = frozenset({404, 409, 410, 412, 416})
+"""The statuses with which a healthy store says no: the object is not there, or a condition does not hold."""
 Line = TypeVar("Line")
 
 
@@ -93,6 +97,17 @@ class Operation(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     def sent_id(self) -> str:
         """The write id that the node received."""
         return self.used_id or self.write_id or ""
+
+
+def describe_outcomes(operations: Iterable[Operation]) -> str:
+    """Count the operations by outcome, in words. A failed one was either declined (DECLINED) or met an error."""
+    counts = Counter(
+        "declined" if each.outcome == "failed" and each.status in DECLINED else each.outcome for each in operations
+    )
+    return (
+        f"{counts['ok']:,} ok, {counts['declined']:,} declined (unmet condition, not found), "
+        f"{counts['failed']:,} with an error, {counts['unknown']:,} unknown"
+    )
 
 
 def read_operations(run: Path) -> list[Operation]:

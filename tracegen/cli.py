@@ -14,6 +14,7 @@ import typer
 from rich.console import Console
 from rich.table import Table
 
+from checker.operations import read_operations
 from checker.terminal import Terminal, echo, echo_json
 from tracegen import scenario as scenarios
 from tracegen import summary
@@ -84,7 +85,10 @@ def run(
         used_seed = found.seed if seed is None else seed
         places = _places(out) if out else new_run(RUNS, f"{found.name}-{used_seed}")
         report = asyncio.run(_run(backend, found, used_seed, places, keep, mutant or []))
-        _print(summary.of_run(report, _injections(places)) + summary.of_time(report, None, places))
+        _print(
+            summary.of_run(report, _injections(places), read_operations(places.root))
+            + summary.of_time(report, None, places)
+        )
         raise typer.Exit(_exit_code(report))
 
 
@@ -126,7 +130,7 @@ def demo(
     runs: Runs = RUNS,
     keep: Keep = False,
 ) -> None:
-    """Break a three-node cluster on purpose, and have TLC judge what happened.
+    """Break a three-node cluster that writes through to S3 (moto), and have TLC judge what happened.
 
     Example: tracegen demo
     """
@@ -137,7 +141,7 @@ def demo(
         places = new_run(runs, f"demo-{used_seed}")
         report, checked = asyncio.run(_demo(backend, scenario, used_seed, places, keep))
         _print(
-            summary.of_run(report, _injections(places))
+            summary.of_run(report, _injections(places), read_operations(places.root))
             + summary.of_check(checked)
             + summary.of_time(report, checked, places)
         )
@@ -183,8 +187,8 @@ def mutants(
 ) -> None:
     """Measure the harness: each deliberate bug of the server must be caught, and the honest server never accused.
 
-    Each mutant runs in a scenario of its own, or in `demo` (with a few seeds, until it is caught). Then the honest
-    server runs once per seed, cycling through the same scenarios.
+    Each mutant runs in a scenario of its own, or in `faults-in-turn` (with a few seeds, until it is caught). Then the
+    honest server runs once per seed, cycling through the same scenarios.
 
     With --backend sim there are more mutants, and none has a scenario of its own: each seed draws one, and mutants and
     the honest server get the same seeds (1..200 by default).

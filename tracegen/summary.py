@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from checker.operations import Operation, describe_outcomes
 from tracegen.checking import Checked
 from tracegen.nemesis.inject import Injection
 from tracegen.places import RunPlaces
@@ -13,21 +14,23 @@ PROBLEMS_SHOWN: Final = 5
 REFUSALS_SHOWN: Final = 3
 
 
-def of_run(report: RunReport, injections: Sequence[Injection]) -> list[str]:
+def of_run(report: RunReport, injections: Sequence[Injection], operations: Sequence[Operation]) -> list[str]:
     """The scenario, the faults, and whether the run is adequate as evidence."""
-    counts, copies = report.operations, report.replication
+    copies = report.replication
     lines = [
         line("scenario", f"{report.scenario}, seed {report.seed}: {report.says}"),
         line(
             "nodes",
             f"{' '.join(report.nodes)}; {copies['factor']} replicas, {copies['min_write_replicas']} must have a write",
         ),
-        line(
-            "operations",
-            f"{counts['total']:,} in {report.duration_s:g} s: {counts['ok']:,} ok, {counts['failed']:,} failed, "
-            f"{counts['unknown']:,} unknown",
-        ),
+        line("operations", f"{len(operations):,} in {report.duration_s:g} s: {describe_outcomes(operations)}"),
     ]
+    if report.archive is not None:
+        modes = sorted({mode.replace("_", "-") for mode in report.archive.modes.values()} - {"none"})
+        lines.insert(
+            2,
+            line("archive", f"{' and '.join(modes)} to {'a simulated S3' if report.backend == 'sim' else 'S3 (moto)'}"),
+        )
     if "links" in report.versions:
         lines.append(line("links", report.versions["links"]))
     if report.mutants:

@@ -9,6 +9,7 @@ from typing import Final
 from jinja2 import Environment, PackageLoader, StrictUndefined, select_autoescape
 
 from checker.coverage import ALL
+from checker.operations import describe_outcomes
 from checker.report import closeup, timeline
 from checker.report.evidence import Evidence, TraceEvent, gather
 from checker.report.picture import Picture
@@ -105,7 +106,7 @@ def summarize(verdict: Verdict, evidence: Evidence) -> Summary:
     """The verdict in words and a few numbers."""
     bad_states = verdict.distinct_states != verdict.expected_states and verdict.status != "accepted"
     operations = evidence.run.operations
-    outcomes = [f"{operations[name]:,} {name}" for name in ("ok", "failed", "unknown") if operations.get(name)]
+    outcomes = describe_outcomes(evidence.operations) if evidence.operations else ""
     bit = sum(fault.bit for fault in evidence.faults)
     counts = [
         Count(
@@ -116,7 +117,7 @@ def summarize(verdict: Verdict, evidence: Evidence) -> Summary:
         ),
         Count("history faults", f"{len(verdict.history):,}", "", "bad" if verdict.history else "good"),
         Count("events replayed", f"{verdict.events:,}"),
-        Count("operations", f"{operations.get('total', len(evidence.operations)):,}", ", ".join(outcomes)),
+        Count("operations", f"{operations.get('total', len(evidence.operations)):,}", outcomes),
         Count(
             "faults that bit", str(bit), f"of {len(evidence.faults)}", "" if bit == len(evidence.faults) else "unsure"
         ),

@@ -20,7 +20,7 @@ from tracegen.mutants import catalogue
 from tracegen.places import RunPlaces
 from tracegen.scenario import Scenario
 
-OTHERS: Final = "demo"
+OTHERS: Final = "faults-in-turn"
 """The scenario for mutants without their own."""
 SEEDS_TRIED: Final = 3
 """A bug may have no effect in one run, as that depends on timing. This is the most seeds that are tried."""

@@ -35,7 +35,7 @@ def test_list_names_every_scenario() -> None:
 def test_describe_shows_when_the_faults_of_a_seed_strike() -> None:
     code, text = invoke("describe", "demo", "--seed", "3")
     assert code == 0
-    assert "kill n1 for 1 s, in the middle of a write" in text
+    assert "kill n1 for 0.5 s, in the middle of a write" in text
     assert "seed 3" in text
 
 
