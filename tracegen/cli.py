@@ -14,6 +14,7 @@ import typer
 from rich.console import Console
 from rich.table import Table
 
+from checker.operations import read_operations
 from checker.terminal import Terminal, echo, echo_json
 from tracegen import scenario as scenarios
 from tracegen import summary
@@ -30,7 +31,6 @@ from tracegen.guide.command import coverage_command
 from tracegen.mutants import catalogue, trials
 from tracegen.mutants.auto.command import try_all
 from tracegen.mutants.auto.everywhere import try_everywhere
-from tracegen.mutants.matrix_command import matrix_command
 from tracegen.mutants.option import Broken
 from tracegen.mutants.trials import Trial
 from tracegen.nemesis.inject import Injection
@@ -85,7 +85,10 @@ def run(
         used_seed = found.seed if seed is None else seed
         places = _places(out) if out else new_run(RUNS, f"{found.name}-{used_seed}")
         report = asyncio.run(_run(backend, found, used_seed, places, keep, mutant or []))
-        _print(summary.of_run(report, _injections(places)) + summary.of_time(report, None, places))
+        _print(
+            summary.of_run(report, _injections(places), read_operations(places.root))
+            + summary.of_time(report, None, places)
+        )
         raise typer.Exit(_exit_code(report))
 
 
@@ -127,7 +130,7 @@ def demo(
     runs: Runs = RUNS,
     keep: Keep = False,
 ) -> None:
-    """Break a three-node cluster on purpose, and have TLC judge what happened.
+    """Break a three-node cluster that writes through to S3 (moto), and have TLC judge what happened.
 
     Example: tracegen demo
     """
@@ -138,7 +141,7 @@ def demo(
         places = new_run(runs, f"demo-{used_seed}")
         report, checked = asyncio.run(_demo(backend, scenario, used_seed, places, keep))
         _print(
-            summary.of_run(report, _injections(places))
+            summary.of_run(report, _injections(places), read_operations(places.root))
             + summary.of_check(checked)
             + summary.of_time(report, checked, places)
         )
@@ -184,8 +187,8 @@ def mutants(
 ) -> None:
     """Measure the harness: each deliberate bug of the server must be caught, and the honest server never accused.
 
-    Each mutant runs in a scenario of its own, or in `demo` (with a few seeds, until it is caught). Then the honest
-    server runs once per seed, cycling through the same scenarios.
+    Each mutant runs in a scenario of its own, or in `faults-in-turn` (with a few seeds, until it is caught). Then the
+    honest server runs once per seed, cycling through the same scenarios.
 
     With --backend sim there are more mutants, and none has a scenario of its own: each seed draws one, and mutants and
     the honest server get the same seeds (1..200 by default).
@@ -236,7 +239,6 @@ for name, command in (
     ("shrink", shrink_command),
     ("sim", sim_command),
     ("coverage", coverage_command),
-    ("matrix", matrix_command),
     ("soak", soak_command),
     ("s3", s3_command),
     ("system", system_command),
