@@ -14,6 +14,7 @@ from checker.exit_codes import EXIT_CODES
 from checker.explore_command import explore_command
 from checker.model_command import model_command
 from checker.new_spec.command import new_spec_command
+from checker.progress import Progress
 from checker.signals import stop_signals
 from checker.terminal import echo
 from checker.verify_command import verify_command
@@ -36,8 +37,9 @@ for name, command in (
 
 
 @app.callback()
-def _commands() -> None:
+def _commands(context: typer.Context) -> None:
     """Says whether what a system really did is a behaviour of its spec."""
+    context.with_resource(Progress(context.invoked_subcommand or ""))
 
 
 def main() -> None:

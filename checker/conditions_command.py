@@ -12,6 +12,7 @@ from checker import manifest as manifests
 from checker import tlc
 from checker.conditions import Part, evaluated, parts
 from checker.errors import CannotCheck
+from checker.progress import Progress
 from checker.run_file import RunFile, read_run_file
 from checker.terminal import Terminal, echo, echo_json
 
@@ -50,9 +51,9 @@ def conditions_command(
         tool, spec = tlc.locate(tlc_jar), manifests.read(manifest or manifests.find())
         found = parts(spec)
         places = {part.place for part in found}
-        with console.status("") as status:
+        with Progress("conditions") as progress:
             for number, run in enumerate(runs, start=1):
-                status.update(f"{run}, {number} of {len(runs)} …")
+                progress.notify(f"{run}, {number} of {len(runs)}")
                 own = places.intersection(evaluated(tool, spec, run, timeout_s=timeout_s))
                 reached.append((read_run_file(run), own))
     except CannotCheck as error:

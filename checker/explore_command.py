@@ -12,6 +12,7 @@ from checker import manifest as manifests
 from checker import tlc
 from checker.errors import CannotCheck
 from checker.explore import End, Ends, Explored, ends_of, explore
+from checker.progress import Progress
 from checker.run_file import manifest_of
 from checker.terminal import Terminal, echo, echo_json
 
@@ -37,10 +38,10 @@ def explore_command(
     try:
         tool = tlc.locate(tlc_jar)
         spec = manifests.read(manifest or manifest_of(run))
-        with console.status("replay …") as status:
+        with Progress("explore", "replaying the traces") as progress:
             found = ends_of(tool, spec, run, timeout_s=timeout_s)
             chosen = _chosen(found, ends, seed)
-            status.update(f"explore from {len(chosen)} end states …")
+            progress.notify(f"searching from {len(chosen)} end states")
             explored = explore(
                 tool,
                 spec,

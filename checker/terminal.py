@@ -4,8 +4,12 @@ Keys and bodies come from the system under test, and a terminal would obey any c
 """
 
 import json
+import os
 import sys
-from typing import Any
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import Any, Final
 
 import msgspec
 import typer
@@ -20,11 +24,68 @@ def printable(text: str) -> str:
     return "".join(char if char.isprintable() or char == "\n" else ascii(char)[1:-1] for char in text)
 
 
+class StatusLine:
+    """Where progress is written. It bypasses `sys.stderr`, whose lock a forked child could inherit while it is held."""
+
+    _STDERR: Final = 2
+    _ERASE: Final = "\r\x1b[K"
+
+    def __init__(self) -> None:
+        self._reset()
+        os.register_at_fork(after_in_child=self._reset)
+
+    def is_terminal(self) -> bool:
+        """Can a line be replaced?"""
+        return os.isatty(self._STDERR) and os.environ.get("TERM") != "dumb"
+
+    def show(self, text: str) -> None:
+        """Replace the line on a terminal."""
+        with self._lock, suppress(OSError):
+            columns = os.get_terminal_size(self._STDERR).columns or 80
+            line = printable(text).replace("\n", " ")[: columns - 1]
+            self._write(f"{self._ERASE}{line}\r")
+            self._is_shown = True
+
+    def log(self, text: str) -> None:
+        """Write a line that stays."""
+        with self._lock:
+            self._write(f"{printable(text)}\n")
+
+    def erase(self) -> None:
+        """Remove what `show` wrote."""
+        with self._lock:
+            if self._is_shown:
+                self._write(self._ERASE)
+                self._is_shown = False
+
+    @contextmanager
+    def hidden(self) -> Iterator[None]:
+        """A context in which other output can be printed."""
+        with self._lock:
+            self.erase()
+            yield
+
+    def _reset(self) -> None:
+        self._lock = threading.RLock()
+        self._is_shown = False
+
+    def _write(self, text: str) -> None:
+        with suppress(OSError):  # the command continues if nobody reads its progress
+            os.write(self._STDERR, text.encode())
+
+
+STATUS_LINE: Final = StatusLine()
+
+
 class Terminal(Console):
     """Rich's console. Every string that it prints, even in a table, passes through `render_str`."""
 
     def __init__(self, *, stderr: bool, markup: bool = True) -> None:
         super().__init__(stderr=stderr, highlight=False, markup=markup, soft_wrap=True)
+
+    def print(self, *objects: Any, **how: Any) -> None:
+        with STATUS_LINE.hidden():
+            super().print(*objects, **how)
 
     def render_str(self, text: str, **how: Any) -> Text:
         return super().render_str(printable(text), **how)
@@ -32,7 +93,8 @@ class Terminal(Console):
 
 def echo(text: str, *, err: bool = False) -> None:
     """Write text to standard output, or to standard error."""
-    typer.echo(printable(text), err=err)
+    with STATUS_LINE.hidden():
+        typer.echo(printable(text), err=err)
 
 
 def echo_json(value: object) -> None:
@@ -40,5 +102,6 @@ def echo_json(value: object) -> None:
     encoded = msgspec.json.encode(value).decode()
     if not encoded.isprintable():
         encoded = "".join(char if char.isprintable() else json.dumps(char)[1:-1] for char in encoded)
-    sys.stdout.write(encoded + "\n")
-    sys.stdout.flush()
+    with STATUS_LINE.hidden():
+        sys.stdout.write(encoded + "\n")
+        sys.stdout.flush()

@@ -11,6 +11,7 @@ from rich.table import Table
 
 from checker.coverage import ALL
 from checker.errors import CannotCheck
+from checker.progress import Progress
 from checker.report import write as write_report
 from checker.terminal import Terminal, echo, echo_json, printable
 from checker.untrusted import replace_file
@@ -61,8 +62,8 @@ def verify_command(
     """
     console = Terminal(stderr=as_json)
     options = Options(manifest, tlc_jar, jvms, timeout_s, seed_order, cluster, tuple(libraries or ()), since_ms)
-    with console.status("") as status:
-        verdict = verify(run, options, lambda stage: status.update(f"{stage} …"))
+    with Progress("verify") as progress:
+        verdict = verify(run, options, progress.notify)
     exit_code = verdict.exit_code
     try:
         _write(verdict, run, out, junit)

@@ -17,6 +17,7 @@ from checker import tlc
 from checker.errors import CannotCheck
 from checker.manifest import Manifest
 from checker.model import Model, find_models
+from checker.progress import Progress
 from checker.results import WeakenLog, keep_weaken_log
 from checker.terminal import Terminal, echo, echo_json
 from checker.weaken import MODEL_STATES_MAX, Corpus, Judged, Judges, ModelJudge, Report, read_survivors, report
@@ -83,11 +84,11 @@ def weaken_command(
 
 def _judge(console: Console, judges: Judges, chosen: list[Weakening]) -> list[Judged]:
     left = reversed(range(len(chosen)))
-    with console.status(f"{len(chosen)} weakenings in the corpus …") as status:
+    with Progress("weaken", f"{len(chosen)} weakenings in the corpus") as progress:
 
         def seen(one: Judged) -> None:
             console.print(_line(one), markup=False)
-            status.update(f"{next(left)} weakenings left …")
+            progress.notify(f"{next(left)} weakenings left")
 
         return judges.judge(chosen, seen)
 
@@ -138,7 +139,7 @@ def _chosen(every: list[Weakening], only: list[str] | None, sample: int | None, 
 
 
 def _corpus(console: Console, tool: tlc.Tool, spec: Manifest, run: Path, timeout_s: float) -> Corpus:
-    with console.status("the corpus, as the spec is …"):
+    with Progress("weaken", "the corpus, as the spec is"):
         corpus = Corpus(tool, spec, run, timeout_s)
     console.print(
         f"{run}: {len(corpus.names)} traces with {corpus.events:,} events; the spec accepts {len(corpus.accepted)}",

@@ -11,6 +11,7 @@ import msgspec
 import typer
 
 from checker.errors import CannotCheck
+from checker.progress import Progress
 from checker.terminal import echo
 from checker.tlc import Tool, Walks, locate, run
 from tracegen.errors import HarnessError
@@ -99,13 +100,15 @@ def behaviours_command(
     done = steps = 0
     parted: list[str] = []
     try:
-        behaviours = walk(locate(tlc_jar), count, seed)
-        while together := list(islice(behaviours, TOGETHER)):
-            walks = [[WalkStep(str(line.step[0]), line.step[1:], line.after) for line in one] for one in together]
-            for number, mismatch in enumerate(mismatches(walks, mutant or ()), done + 1):
-                if mismatch is not None:
-                    parted.append(f"behaviour {number} of seed {seed}: {mismatch}")
-            done, steps = done + len(walks), steps + sum(map(len, walks))
+        with Progress("behaviours", f"TLC generates {count:,}") as progress:
+            behaviours = walk(locate(tlc_jar), count, seed)
+            while together := list(islice(behaviours, TOGETHER)):
+                progress.notify(f"{done:,} of {count:,} replayed")
+                walks = [[WalkStep(str(line.step[0]), line.step[1:], line.after) for line in one] for one in together]
+                for number, mismatch in enumerate(mismatches(walks, mutant or ()), done + 1):
+                    if mismatch is not None:
+                        parted.append(f"behaviour {number} of seed {seed}: {mismatch}")
+                done, steps = done + len(walks), steps + sum(map(len, walks))
     except (CannotCheck, HarnessError) as error:
         echo(f"tracegen: {error}", err=True)
         raise typer.Exit(2) from None

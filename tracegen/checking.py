@@ -70,11 +70,11 @@ async def verify(places: RunPlaces, *options: str) -> Checked:
         *options,
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.PIPE,
-        stderr=asyncio.subprocess.STDOUT,
+        stderr=asyncio.subprocess.PIPE,
     )
     try:
         async with asyncio.timeout(PATIENCE_S):
-            output, _ = await process.communicate()
+            output, errors = await process.communicate()
     except TimeoutError:
         raise HarnessError(f"the checker has no verdict on {places.root} after {PATIENCE_S:g} s") from None
     finally:
@@ -91,6 +91,7 @@ async def verify(places: RunPlaces, *options: str) -> Checked:
     try:
         verdict = msgspec.json.decode(file.read_bytes(), type=Verdict)
     except (OSError, msgspec.MsgspecError) as error:
+        text += errors.decode("utf-8", "replace")
         raise HarnessError(
             f"the checker left no verdict on {places.root} ({error}); it said:\n{text.strip()}"
         ) from None

@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from itertools import groupby
@@ -14,6 +13,7 @@ import typer
 from rich.console import Console
 from rich.table import Table
 
+from checker.progress import Progress
 from checker.terminal import Terminal, echo, echo_json
 from tracegen import scenario as scenarios
 from tracegen import summary
@@ -35,7 +35,6 @@ from tracegen.mutants.option import Broken
 from tracegen.mutants.trials import Trial
 from tracegen.nemesis.inject import Injection
 from tracegen.places import RunPlaces, new_run
-from tracegen.progress import Progress
 from tracegen.report import RunReport
 from tracegen.scenario import Scenario
 from tracegen.schedule import plan
@@ -61,6 +60,11 @@ Backend = Annotated[
 ]
 Keep = Annotated[bool, typer.Option("--keep", help="Keep the nodes' disks in the run directory.")]
 Runs = Annotated[Path, typer.Option("--runs", help="Where run directories are made.")]
+
+
+@app.callback()
+def _commands(context: typer.Context) -> None:
+    context.with_resource(Progress(context.invoked_subcommand or ""))
 
 
 @app.command(epilog=str(EXIT_CODES["run"]))
@@ -264,13 +268,8 @@ async def _demo(
     backend: str, scenario: Scenario, seed: int, places: RunPlaces, keep: bool
 ) -> tuple[RunReport, Checked]:
     report = await _run(backend, scenario, seed, places, keep, [])
-    with Progress("demo") as progress:
-        checking = asyncio.create_task(verify(places))
-        start_s = time.monotonic()
-        while not checking.done():
-            progress.notify(f"TLC replays the trace through the spec, {time.monotonic() - start_s:.0f} s")
-            await asyncio.wait([checking], timeout=0.5)
-        return report, await checking
+    with Progress("demo", "TLC replays the trace through the spec"):
+        return report, await verify(places)
 
 
 async def _measure(backend: str, names: list[str], seeds: tuple[int, ...], runs: Path, quiet: bool) -> list[Trial]:

@@ -17,6 +17,7 @@ from typing import Final, Protocol
 import msgspec
 
 from checker.history import archive
+from checker.progress import Notify
 from checker.run_file import ArchiveKeys
 from tracegen.archive.shape import KEY_PREFIX
 from tracegen.backend.face import Cluster
@@ -56,9 +57,6 @@ TICK_S: Final = 0.5
 _DISK_FAILED: Final = ("the disk failed", "<Code>InternalError</Code>")
 LOAD_GRACE_S: Final = 60.0  # for operations in progress when the load ends; clients have time-outs
 FOREVER_US: Final = 1 << 62
-
-Notify = Callable[[str], None]
-"""Called repeatedly with the current step, for a progress line."""
 
 
 class Inspected(Protocol):

@@ -14,7 +14,8 @@ from checker.consistency.models import BUILT_IN
 from checker.consistency.reports import REPORT_FILE, VERDICT_FILE, as_text, write_reports
 from checker.consistency.verdict import Verdict
 from checker.errors import CannotCheck
-from checker.terminal import Terminal, echo, echo_json
+from checker.progress import Progress
+from checker.terminal import echo, echo_json
 from checker.untrusted import require_regular_files
 
 
@@ -51,13 +52,12 @@ def history_command(
     try:
         require_regular_files(run)
         folder = out or _report_folder(run)
-        with Terminal(stderr=True, markup=False).status("reading the history …"):
+        with Progress("history", "reading"):
             history = read_history(run, deadline_s)
         _require_whole(run, history)
         model = find_model(model_name or _last_model(run))
-        if not as_json:
-            echo(f"judging {len(history.operations):,} operations, for {deadline_s:g} s at most …", err=True)
-        verdict = judge(model, history, end - time.monotonic())
+        with Progress("history", f"judging {len(history.operations):,} operations, for {deadline_s:g} s at most"):
+            verdict = judge(model, history, end - time.monotonic())
         if folder:
             write_reports(verdict, history, folder)
     except (CannotCheck, OSError) as error:

@@ -12,7 +12,8 @@ from checker.errors import CannotCheck
 from checker.new_spec import outline as outlines
 from checker.new_spec.skeleton import MANIFEST, RUN, Skeleton
 from checker.new_spec.walk import walk
-from checker.terminal import Terminal, echo, echo_json
+from checker.progress import Progress
+from checker.terminal import echo, echo_json
 
 
 def new_spec_command(
@@ -42,7 +43,7 @@ def new_spec_command(
         if folder.is_file() or any(folder.glob("*")):
             raise CannotCheck(f"{folder}: exists and is not empty; name another folder with --out")
         outline = outlines.read(module, config, _constants(constant or ()), library or ())
-        with Terminal(stderr=True).status("simulating …"):
+        with Progress("new-spec", "TLC simulates the spec"):
             files = Skeleton(outline, walk(tlc.locate(), outline)).files(folder)
         _write(files)
     except (CannotCheck, OSError) as error:

@@ -4,13 +4,13 @@ from collections.abc import Iterable
 from typing import Annotated
 
 import typer
-from rich.text import Text
 
 from impl.api import archive, native
 from impl.cli.declaring import command, group
 from impl.cli.nodes import reports
-from impl.cli.output import progress, size, table, warn
+from impl.cli.output import size, table, warn
 from impl.cli.session import CommandError, Session, Unavailable
+from impl.host.progress import progress
 
 ObjectPath = Annotated[str, typer.Argument(help="BUCKET/KEY; if it ends with a slash, all objects below.")]
 
@@ -61,6 +61,6 @@ def _for_each(session: Session, named: str, route: str, verb: str) -> None:
             except CommandError as error:
                 warn(f"{path}: {error}")
                 failed += 1
-            shown.update(Text(f"{done:,} {verb}"))
+            shown.update(f"{done:,} {verb}")
     session.show({verb: done, "failed": failed}, f"{done:,} {verb}, {failed:,} failed")
     raise typer.Exit(1 if failed else 0)

@@ -11,10 +11,11 @@ import typer
 from impl.admin import node_backup
 from impl.api.admin.configuration import Backup
 from impl.cli.declaring import AsJson, command, group
-from impl.cli.output import print_for_people, print_json, progress, size, table
+from impl.cli.output import print_for_people, print_json, size, table
 from impl.cli.session import CommandError, Session
 from impl.config.file import load
 from impl.config.settings import NodeSettings
+from impl.host.progress import progress
 
 File = Annotated[Path, typer.Argument(help="The backup.")]
 Config = Annotated[Path, typer.Option("--config", "--conf", metavar="FILE", help="The node's configuration.")]

@@ -7,9 +7,10 @@ import typer
 
 from impl.api.admin.endpoints import PREFIX
 from impl.cli.declaring import command, group
-from impl.cli.output import moment, progress, size, table
+from impl.cli.output import moment, size, table
 from impl.cli.session import Session
 from impl.cli.values import parse_size
+from impl.host.progress import progress
 
 Name = Annotated[str, typer.Argument(help="The bucket's name.")]
 

@@ -9,8 +9,9 @@ from rich.text import Text
 from impl.cli.declaring import command, group
 from impl.cli.durability import count_copies
 from impl.cli.nodes import WAIT_S, Wait, cluster_status, nodes_table, report_of, reports, restart_and_wait, wait_until
-from impl.cli.output import print_for_people, progress, state, table
+from impl.cli.output import print_for_people, state, table
 from impl.cli.session import CommandError, Session
+from impl.host.progress import progress
 
 app = group("Show the cluster's health; reload or restart all nodes.")
 heal_app = group()

@@ -17,6 +17,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from impl.cli import EXIT_CODES
 from impl.cli.session import CommandError, Session
+from impl.host.progress import progress
 
 Function = TypeVar("Function", bound=Callable[..., None])
 AsJson = Annotated[bool, typer.Option("--json", help="Print JSON, for programs.")]
@@ -58,7 +59,8 @@ def _with_session(function: Callable[..., None]) -> Callable[..., None]:
         **given: object,
     ) -> None:
         try:
-            function(session=Session(endpoint, profile, as_json), **given)
+            with progress("waiting for the cluster"):
+                function(session=Session(endpoint, profile, as_json), **given)
         except ClientError as error:
             raise CommandError("{Code}: {Message}".format(**error.response["Error"])) from None
         except (BotoCoreError, OSError) as error:

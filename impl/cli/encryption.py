@@ -7,8 +7,9 @@ from urllib.parse import quote
 import typer
 
 from impl.cli.declaring import command, group
-from impl.cli.output import progress, table
+from impl.cli.output import table
 from impl.cli.session import Session
+from impl.host.progress import progress
 
 POLL_S: Final = 0.5
 

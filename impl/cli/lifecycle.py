@@ -5,8 +5,9 @@ from typing import Annotated
 import typer
 
 from impl.cli.declaring import command, group
-from impl.cli.output import moment, progress, table
+from impl.cli.output import moment, table
 from impl.cli.session import Session
+from impl.host.progress import progress
 
 app = group("Lifecycle rules. Set them with any S3 client.")
 

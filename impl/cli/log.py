@@ -11,11 +11,12 @@ import typer
 
 from impl.archive.opening import open_archive
 from impl.cli.declaring import AsJson, command, group
-from impl.cli.output import print_for_people, print_json, progress, size, table
+from impl.cli.output import print_for_people, print_json, size, table
 from impl.cli.session import CommandError, Session
 from impl.config.file import load
 from impl.config.settings import Settings
 from impl.doors import RealClock, RealDisk, RealRandom
+from impl.host.progress import progress
 from impl.logtier import opening, reseeding
 from impl.logtier.cold.reader import Cold
 from impl.logtier.log.remote import LogServer

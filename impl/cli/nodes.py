@@ -12,8 +12,9 @@ from rich.table import Table
 
 from impl.api.admin.reports import ClusterStatus, NodeReport, NodeStatus
 from impl.cli.declaring import command, group
-from impl.cli.output import progress, size, state, table, warn
+from impl.cli.output import size, state, table, warn
 from impl.cli.session import Session, Unavailable
+from impl.host.progress import progress
 
 POLL_S: Final = 0.3
 WAIT_S: Final = 300.0

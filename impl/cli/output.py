@@ -7,11 +7,11 @@ from typing import Final
 
 import msgspec
 from rich.console import Console, RenderableType
-from rich.status import Status
 from rich.table import Table
 from rich.text import Text
 
 from impl.host.printable import printable, printable_json
+from impl.host.progress import progress_hidden
 
 PIPE_COLUMNS: Final = 10_000
 """The width of output that goes to a program, which wants whole lines."""
@@ -21,7 +21,8 @@ _UNITS: Final = ("B", "KiB", "MiB", "GiB", "TiB", "PiB")
 
 def print_json(value: object) -> None:
     """Print a value as one line of JSON."""
-    print(printable_json(msgspec.json.encode(value).decode()), flush=True)
+    with progress_hidden():
+        print(printable_json(msgspec.json.encode(value).decode()), flush=True)
 
 
 def print_for_people(*parts: RenderableType) -> None:
@@ -29,8 +30,9 @@ def print_for_people(*parts: RenderableType) -> None:
     console = Console(markup=False, highlight=False, emoji=False)
     if not console.is_terminal:
         console.width = PIPE_COLUMNS
-    for part in parts:
-        console.print(printable(part, keep="\n") if isinstance(part, str) else part)
+    with progress_hidden():
+        for part in parts:
+            console.print(printable(part, keep="\n") if isinstance(part, str) else part)
 
 
 def table(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> Table:
@@ -45,11 +47,6 @@ def table(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> Table:
 
 def _cell(value: object) -> Text:
     return value if isinstance(value, Text) else Text("-" if value is None else printable(str(value)))
-
-
-def progress(text: str) -> Status:
-    """A context in which a terminal shows a spinner with this text, on standard error; `update` changes the text."""
-    return Console(stderr=True).status(Text(printable(text)))
 
 
 def size(size_bytes: float) -> str:
@@ -70,4 +67,5 @@ def state(word: str) -> Text:
 
 def warn(text: str) -> None:
     """Say on standard error why a result is incomplete."""
-    print(f"amberio: {printable(text)}", file=sys.stderr)
+    with progress_hidden():
+        print(f"amberio: {printable(text)}", file=sys.stderr)

@@ -10,8 +10,9 @@ import typer
 from impl.admin.node_backup import new_file
 from impl.cli.declaring import command, group
 from impl.cli.nodes import cluster_status
-from impl.cli.output import progress, warn
+from impl.cli.output import warn
 from impl.cli.session import Session, Unavailable
+from impl.host.progress import progress
 
 app = group()
 

@@ -1,7 +1,6 @@
 """`drain` and `undrain`: ask a running node to take no new work, and wait until it has finished what it had."""
 
 import os
-import sys
 import time
 from pathlib import Path
 from typing import Final
@@ -14,6 +13,7 @@ from impl.config.file import load
 from impl.config.tls import peer_context
 from impl.doors import RealClock
 from impl.errors import ConfigError
+from impl.host.progress import progress
 from impl.server.asking import ask
 
 LOOK_S: Final = 0.2
@@ -32,16 +32,16 @@ def set_draining(config: Path, node_id: str, *, wanted: bool, wait_s: float, as_
         except msgspec.DecodeError as error:
             raise ConfigError(f"{address} answered what cannot be read: {error}; check its version") from None
 
-    found = request("GET")
-    if found.node_id != node_id:
-        raise ConfigError(f"{address} is node {found.node_id}, not {node_id}; check its advertise_addr")
-    answer = request("POST", msgspec.json.encode(DrainRequest(wanted)))
-    end_s = clock.monotonic_s() + wait_s
-    while wanted and answer.requests and clock.monotonic_s() < end_s:
-        if sys.stderr.isatty():
-            print(f"{answer.node_id}: {answer.requests} requests under way ", end="\r", file=sys.stderr)
-        time.sleep(LOOK_S)
-        answer = request("GET")
+    with progress(f"waiting for {node_id}") as shown:
+        found = request("GET")
+        if found.node_id != node_id:
+            raise ConfigError(f"{address} is node {found.node_id}, not {node_id}; check its advertise_addr")
+        answer = request("POST", msgspec.json.encode(DrainRequest(wanted)))
+        end_s = clock.monotonic_s() + wait_s
+        while wanted and answer.requests and clock.monotonic_s() < end_s:
+            shown.update(f"{node_id}: {answer.requests} requests under way")
+            time.sleep(LOOK_S)
+            answer = request("GET")
     print(msgspec.json.encode(answer).decode() if as_json else _summary(answer))
     return 1 if wanted and answer.requests else 0
 

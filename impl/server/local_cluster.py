@@ -14,6 +14,7 @@ import urllib3
 
 from impl.config.settings import Address, Replication, Settings
 from impl.doors import RealClock
+from impl.host.progress import progress
 from impl.server.program import complain
 from impl.server.stopping import StopSignals
 
@@ -51,7 +52,8 @@ async def run_cluster(configuration: Path, settings: Settings, greeting: str) ->
         asyncio.create_task(_report_end(child, children, settings.replication, stop, serving)) for child in children
     ]
     stopping = asyncio.create_task(stop.leave.wait())
-    await asyncio.wait({serving, stopping, *ends}, return_when=asyncio.FIRST_COMPLETED)
+    with progress("waiting until all nodes serve"):
+        await asyncio.wait({serving, stopping, *ends}, return_when=asyncio.FIRST_COMPLETED)
     have_started = serving.done() and not any(end.done() for end in ends)
     if have_started:
         print(greeting, flush=True)

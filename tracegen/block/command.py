@@ -15,6 +15,7 @@ import msgspec
 import typer
 
 from checker.consistency.blocks import PROMISES, Claim, Request, judge
+from checker.progress import Progress
 from checker.terminal import echo, echo_json
 from checker.verdict import HistoryFault
 from tracegen.backend.spawning import spawn
@@ -24,7 +25,6 @@ from tracegen.block.run import Connection, Plan, Run
 from tracegen.checking import ACCEPTED, REFUSED, UNCHECKED
 from tracegen.errors import HarnessError
 from tracegen.places import RunPlaces, last_lines, new_run
-from tracegen.progress import Progress
 
 Connect = Callable[[], Awaitable[Connection]]
 

@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from typing import Final, Protocol
 
 from checker.consistency.blocks import Request
+from checker.progress import Notify
 from tracegen.block.load import Device, DeviceError, Load
 from tracegen.errors import HarnessError
 from tracegen.history import RunClock
-from tracegen.progress import Notify
 
 CONNECTIONS_MAX: Final = 4
 RETRY_S: Final = 0.05

@@ -12,6 +12,7 @@ from typing import Final
 from botocore.credentials import Credentials
 
 from checker.consistency.s3.calls import Request
+from checker.progress import Notify
 from tracegen.certificate import probes, races
 from tracegen.certificate.certify import Run, Settings
 from tracegen.certificate.cleaning import written_keys
@@ -20,7 +21,6 @@ from tracegen.certificate.session import Session, Target, is_unanswered, togethe
 from tracegen.certificate.verdict import Certificate
 from tracegen.errors import HarnessError
 from tracegen.places import RunPlaces
-from tracegen.progress import Notify
 from tracegen.systems.cluster import running
 from tracegen.systems.faults import FAULT_S, Injector, chosen_faults
 from tracegen.systems.plugin import System

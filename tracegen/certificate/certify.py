@@ -17,6 +17,7 @@ from checker.consistency.s3.calls import NOT_SENT, Call, Request, as_operation
 from checker.consistency.s3.findings import Findings
 from checker.consistency.s3.judge import judge_calls
 from checker.consistency.s3.replay import Replayed, replay
+from checker.progress import Notify
 from tracegen.certificate import probes, races
 from tracegen.certificate.cleaning import clean, is_transient
 from tracegen.certificate.mix import mix
@@ -24,7 +25,6 @@ from tracegen.certificate.session import Session, Target, is_unanswered
 from tracegen.certificate.verdict import Certificate, Identity, findings_of, profiles_of, summarize_replay
 from tracegen.errors import HarnessError
 from tracegen.places import RunPlaces
-from tracegen.progress import Notify
 
 ROUND_REQUESTS: Final = 5000
 PUT_RACES: Final = 0.12

@@ -13,6 +13,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from checker import tlc
 from checker.errors import CannotCheck
+from checker.progress import Progress
 from checker.terminal import echo, echo_json
 from tracegen.certificate.breaking import certify_under_faults
 from tracegen.certificate.certify import Settings, certify
@@ -23,7 +24,6 @@ from tracegen.certificate.wire import DEFAULT_REGION
 from tracegen.errors import HarnessError
 from tracegen.interruption import run_interruptibly
 from tracegen.places import new_run
-from tracegen.progress import Progress
 from tracegen.redaction import redacted
 from tracegen.systems.command import parse_options
 from tracegen.systems.loading import load

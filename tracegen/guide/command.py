@@ -8,13 +8,13 @@ from typing import Annotated
 import typer
 from rich.table import Table
 
+from checker.progress import Progress
 from checker.terminal import Terminal, echo, echo_json
 from tracegen import scenario as scenarios
 from tracegen.backend.choice import can_do
 from tracegen.checking import ACCEPTED, UNCHECKED
 from tracegen.errors import HarnessError
 from tracegen.guide.coverage import Branch, branches_of, describe, never_reached
-from tracegen.progress import Progress
 from tracegen.swarm.trial import Outcome, try_seed
 
 

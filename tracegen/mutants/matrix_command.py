@@ -8,6 +8,7 @@ from typing import Annotated, Final
 import typer
 from rich.table import Table
 
+from checker.progress import Progress
 from checker.terminal import Terminal, echo, echo_json
 from tracegen.checking import ACCEPTED, REFUSED, UNCHECKED
 from tracegen.errors import HarnessError
@@ -16,7 +17,6 @@ from tracegen.mutants.auto.attempts import run, scenario_attempts
 from tracegen.mutants.auto.command import each_of, made_in
 from tracegen.mutants.auto.trying import Trials
 from tracegen.mutants.matrix import Matrix, Worth
-from tracegen.progress import Progress
 
 KEPT: Final = Path("runs", "mutants", "auto")
 """Shared with `tracegen mutants --auto`, which measures the same runs."""

@@ -5,13 +5,14 @@ scenarios are then run with the honest server.
 """
 
 import shutil
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 from functools import cache
 from itertools import cycle
 from pathlib import Path
 from typing import Final, Literal
 
+from checker.progress import Notify
 from tracegen import scenario as scenarios
 from tracegen.backend.choice import carry_out_on
 from tracegen.checking import Checked, verify
@@ -24,8 +25,6 @@ OTHERS: Final = "demo"
 """The scenario for mutants without their own."""
 SEEDS_TRIED: Final = 3
 """A bug may have no effect in one run, as that depends on timing. This is the most seeds that are tried."""
-
-Notify = Callable[[str], None]
 
 
 @cache

@@ -6,13 +6,13 @@ from typing import Annotated, Final
 
 import typer
 
+from checker.progress import Progress
 from checker.terminal import echo
 from tracegen import summary
 from tracegen.backend.choice import carry_out_on
 from tracegen.checking import ACCEPTED, UNCHECKED, verify
 from tracegen.errors import HarnessError
 from tracegen.places import RunPlaces
-from tracegen.progress import Progress
 from tracegen.shrink.recorded import Trusted, require_trusted
 from tracegen.shrink.shrinking import BUDGET_S, Shrunk, shrink, write
 

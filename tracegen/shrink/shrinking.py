@@ -1,13 +1,13 @@
 """Shrinks the directory of a failing run to a small scenario that still fails in the same way."""
 
 import time
-from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
+from checker.progress import Notify
 from tracegen.errors import HarnessError
 from tracegen.history import Operation
 from tracegen.nemesis.inject import Injection
@@ -21,8 +21,6 @@ from tracegen.systems.amberio.watch.findings import Finding, look
 from tracegen.writing import to_toml
 
 BUDGET_S: Final = 60.0
-
-Notify = Callable[[str], None]
 
 
 @dataclass(frozen=True)

@@ -5,12 +5,12 @@ from pathlib import Path
 
 import msgspec
 
+from checker.progress import Notify
 from tracegen import scenario as scenarios
 from tracegen.backend.choice import carry_out_on
 from tracegen.checking import Checked, Verdict, verify
 from tracegen.errors import HarnessError
 from tracegen.places import RunPlaces, new_run
-from tracegen.progress import Notify
 from tracegen.shrink.recorded import report_of
 
 

@@ -10,6 +10,7 @@ from typing import Annotated, Final
 
 import typer
 
+from checker.progress import Progress
 from checker.terminal import echo, echo_json
 from tracegen import summary
 from tracegen.backend.choice import check_backend
@@ -17,7 +18,6 @@ from tracegen.checking import ACCEPTED, REFUSED, UNCHECKED
 from tracegen.errors import HarnessError
 from tracegen.mutants.option import Broken
 from tracegen.places import RunPlaces
-from tracegen.progress import Progress
 from tracegen.shrink.recorded import Trusted, require_trusted
 from tracegen.soak.again import Judged, judge_again, run_again, runs_below
 from tracegen.soak.soaking import Soaked, soak
@@ -137,8 +137,9 @@ async def _follow(
 
 async def _rejudge(found: list[RunPlaces]) -> list[Judged]:
     judged = []
-    for places in found:
-        one = await judge_again(places)
+    for number, places in enumerate(found, start=1):
+        with Progress("rejudge", f"{places.root}, {number} of {len(found)}"):
+            one = await judge_again(places)
         judged.append(one)
         was = f"was {one.was}, is " if one.was else ""
         echo(f"{one.run}: {was}{one.now}" + (f" ({one.why})" if one.why else ""))

@@ -10,12 +10,12 @@ from typing import Final, Literal
 
 import msgspec
 
+from checker.progress import Notify
 from tracegen import scenario as scenarios
 from tracegen.backend.choice import can_do, carry_out_on
 from tracegen.checking import verify
 from tracegen.errors import HarnessError
 from tracegen.places import RunPlaces
-from tracegen.progress import Notify
 from tracegen.scenario import Scenario
 from tracegen.soak.again import what_went_wrong
 from tracegen.soak.draw import draw

@@ -3,15 +3,14 @@
 import asyncio
 import os
 import shutil
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Annotated, Final
 
 import typer
 from rich.console import Console
-from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 
+from checker.progress import Progress
 from checker.terminal import Terminal, echo, echo_json
 from tracegen.checking import ACCEPTED, REFUSED, UNCHECKED, verify
 from tracegen.errors import HarnessError
@@ -19,7 +18,6 @@ from tracegen.guide.ranking import features, ranked
 from tracegen.guide.swarm import try_guided
 from tracegen.mutants.option import Broken
 from tracegen.places import RunPlaces
-from tracegen.progress import Progress as Line
 from tracegen.seeds import parse_seeds
 from tracegen.shrink.command import summary_of as shrunk_summary
 from tracegen.shrink.shrinking import shrunk_to_file
@@ -132,8 +130,8 @@ def _ranking(outcomes: Iterator[Outcome], file: Path) -> Iterator[Outcome]:
 def _swarm(outcomes: Iterator[Outcome], count: int, tlc_every: int, console: Console) -> Tally:
     tally = Tally()
     sample: list[Outcome] = []
-    with _bar(count) as bar:
-        for outcome in outcomes:
+    with Progress("sim", f"0 of {count} runs") as progress:
+        for done, outcome in enumerate(outcomes, start=1):
             tally.add(outcome)
             if outcome.found:
                 _keep_or_drop(outcome, tally, sample, tlc_every)
@@ -141,11 +139,12 @@ def _swarm(outcomes: Iterator[Outcome], count: int, tlc_every: int, console: Con
                     console.print("\n".join(failure_lines(outcome)))
             elif outcome.kept:
                 sample.append(outcome)
-            bar(tally)
-    with _bar(len(sample), "TLC") as bar:
-        for outcome in sample:
+            rate = tally.runs_a_minute
+            left = f", {(count - done) / rate:.0f} min left" if rate else ""
+            progress.notify(f"{done} of {count} runs, {rate:,.0f} a minute, {len(tally.failing)} failures{left}")
+        for number, outcome in enumerate(sample, start=1):
+            progress.notify(f"TLC checks run {number} of {len(sample)}")
             asyncio.run(_judge(outcome, tally))
-            bar(tally)
     for line in tally.disagreements:
         console.print(line)
     return tally
@@ -164,7 +163,7 @@ def _make_small(tally: Tally, console: Console) -> None:
     """Shrink the first failing runs. If one cannot be reproduced, print that and keep it as it is."""
     for outcome in [outcome for outcome in tally.failing if outcome.kept][:SHRUNK_MAX]:
         places = RunPlaces(Path(outcome.kept))
-        with Line(f"shrinking seed {outcome.seed}") as progress:
+        with Progress(f"shrinking seed {outcome.seed}") as progress:
             try:
                 shrunk = shrunk_to_file(places, notify=progress.notify)
             except HarnessError as error:
@@ -200,24 +199,6 @@ async def _judge(outcome: Outcome, tally: Tally) -> None:
             shutil.rmtree(places.root, ignore_errors=True)
         return
     tally.disagreements.append(f"seed {outcome.seed}: {in_loop} in the loop, {status} by TLC; kept in {outcome.kept}")
-
-
-@contextmanager
-def _bar(total: int, title: str = "runs") -> Iterator[Callable[[Tally], None]]:
-    console = Terminal(stderr=True)
-    status = TextColumn("{task.description}")
-    columns = (TextColumn(f"{title:5}"), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn(), status)
-    with Progress(*columns, console=console, transient=True, disable=not console.is_terminal) as progress:
-        task = progress.add_task("", total=total)
-        in_log = Line()
-
-        def advance(tally: Tally) -> None:
-            line = f"{tally.runs_a_minute:,.0f} runs a minute, {len(tally.failing)} failures"
-            progress.update(task, advance=1, description=line)
-            if not console.is_terminal:
-                in_log.notify(f"{title}: {progress.tasks[task].completed:.0f} of {total}, {line}")
-
-        yield advance
 
 
 def _exit_code(tally: Tally, *, is_broken: bool) -> int:

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING, Final
 
 from rich.table import Table
 
+from checker.progress import Progress
 from checker.terminal import Terminal, echo_json
 from tracegen.checking import ACCEPTED, REFUSED, UNCHECKED
 from tracegen.mutants import catalogue
-from tracegen.progress import Progress
 
 if TYPE_CHECKING:
     from tracegen.swarm.hunt import Hunt

@@ -7,11 +7,11 @@ from typing import Annotated
 import msgspec
 import typer
 
+from checker.progress import Progress
 from checker.terminal import echo, echo_json
 from tracegen.errors import HarnessError
 from tracegen.mutants import catalogue
 from tracegen.mutants.process import call_with
-from tracegen.progress import Progress
 from tracegen.seeds import parse_seeds
 
 

@@ -5,9 +5,9 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Protocol, TypeVar
 
+from checker.progress import Progress
 from tracegen.mutants.process import call_with
 from tracegen.places import RunPlaces, new_run
-from tracegen.progress import Progress
 
 
 class _Judged(Protocol):

@@ -9,10 +9,10 @@ from typing import Annotated, Final, NoReturn
 import typer
 
 from checker.consistency import as_text
+from checker.progress import Progress
 from checker.terminal import echo, echo_json
 from tracegen.errors import HarnessError
 from tracegen.places import RunPlaces, new_run
-from tracegen.progress import Progress
 from tracegen.redaction import redacted
 from tracegen.systems.faults import KINDS
 from tracegen.systems.loading import load

@@ -10,10 +10,10 @@ from msgspec.structs import asdict, replace
 
 from checker.consistency import Anomaly, Fault, History, Model, Verdict, find_model, judge, write_history, write_reports
 from checker.errors import CannotCheck
+from checker.progress import Notify
 from tracegen.errors import HarnessError
 from tracegen.interruption import run_interruptibly
 from tracegen.places import RunPlaces
-from tracegen.progress import Notify
 from tracegen.redaction import redacted
 from tracegen.systems.cluster import running
 from tracegen.systems.events import judge_events
@@ -131,6 +131,7 @@ async def _record(
         injector = Injector(cluster, kinds, settings.seed, settings.fault_s, load.writes, load.origin_s, notify)
         try:
             async with load.applied(clients):
+                notify(f"load from {clients} clients, for {settings.seconds:g} s")
                 end_s = time.monotonic() + settings.seconds
                 await injector.run(lambda: time.monotonic() >= end_s)
                 await asyncio.sleep(end_s - time.monotonic())

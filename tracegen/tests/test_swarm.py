@@ -158,7 +158,7 @@ def test_json_is_all_that_is_printed_on_standard_output(tmp_path: Path, monkeypa
 def test_the_processes_of_a_swarm_end_with_it_however_it_ends(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "tracegen", "sim", "--seeds", "1..9999", "--jobs", "2", "--keep", str(tmp_path)]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, start_new_session=True) as sim:
-        assert sim.stderr is not None and sim.stderr.readline()  # it has started
+        assert sim.stderr is not None and any(b"a minute" in line for line in sim.stderr)  # its workers run
         sim.kill()
     end_s = time.monotonic() + WAIT_S
     while of_session(sim.pid):

@@ -13,8 +13,9 @@ from typing import Any, BinaryIO
 
 import msgspec
 
-from impl.cli.output import progress, size
+from impl.cli.output import size
 from impl.cli.session import CommandError, Session
+from impl.host.progress import progress
 from impl.volumes.deltas import CONTENT_BYTES_MAX, Delta, Piece
 from impl.volumes.log.trace import BLOCK_BYTES, SECTOR_BYTES
 

@@ -8,9 +8,10 @@ import typer
 
 from impl.cli.block.transfer import Format, pieces_of, read_image, upload
 from impl.cli.declaring import command, group
-from impl.cli.output import progress, size, table
+from impl.cli.output import size, table
 from impl.cli.session import CommandError, Session
 from impl.cli.values import parse_size
+from impl.host.progress import progress
 
 Name = Annotated[str, typer.Argument(help="The volume's name.")]
 Size = Annotated[int, typer.Argument(parser=parse_size, metavar="SIZE", help="Bytes, or with a unit: 10G.")]

@@ -6,9 +6,10 @@ import typer
 
 from impl.cli.declaring import command, group
 from impl.cli.lakehouse.catalog import Level, TableName, level, table_named
-from impl.cli.output import moment, progress, table
+from impl.cli.output import moment, table
 from impl.cli.session import CommandError, Session
 from impl.cli.values import parse_duration, parse_size
+from impl.host.progress import progress
 
 SNAPSHOTS_SHOWN = 10
 app = group("Iceberg tables: their content, data filters and maintenance.")

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Final
 
+from checker.progress import Progress
 from checker.terminal import Terminal, echo_json
 from tracegen.checking import ACCEPTED, REFUSED
 from tracegen.mutants import catalogue
@@ -15,7 +16,6 @@ from tracegen.mutants.auto.command import each_of
 from tracegen.mutants.auto.trying import GROUP_MAX, HONEST_S_MAX, Runner, hangs_after_s
 from tracegen.mutants.catalogue import Mutant
 from tracegen.mutants.groups import Group, culprits, grouped
-from tracegen.progress import Progress
 
 USUAL_S_MAX: Final = 20.0
 """Processor time that is enough for most attempts. A mutant that hangs costs this much in each group that has it."""

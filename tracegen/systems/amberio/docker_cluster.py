@@ -16,6 +16,7 @@ from importlib import metadata
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from checker.progress import Notify
 from tracegen.archive.face import Existing
 from tracegen.archive.shape import NO_ARCHIVE, ArchiveShape
 from tracegen.backend.connection import HttpConnection
@@ -49,7 +50,6 @@ NEEDS_CLOCK: Final = ("clock_jump", "clock_skew")
 NEEDS_PROXY: Final = ("delay", "drop")
 """The nemeses that need the harness's proxies between nodes."""
 LOOK_S: Final = 0.25
-Notify = Callable[[str], None]
 
 
 class DockerCluster:

@@ -5,10 +5,10 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
+from checker.progress import Progress
 from checker.terminal import echo, echo_json
 from tracegen.errors import HarnessError
 from tracegen.mutants import catalogue
-from tracegen.progress import Progress
 from tracegen.seeds import parse_seeds
 
 if TYPE_CHECKING:
