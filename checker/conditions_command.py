@@ -13,7 +13,7 @@ from checker import tlc
 from checker.conditions import Part, evaluated, parts
 from checker.errors import CannotCheck
 from checker.progress import Progress
-from checker.run_file import RunFile, read_run_file
+from checker.run_file import RunFile, manifest_of, read_run_file
 from checker.terminal import Terminal, echo, echo_json
 
 
@@ -30,7 +30,8 @@ class ScenarioRow(NamedTuple):
 def conditions_command(
     runs: Annotated[list[Path], typer.Argument(help="Run directories: traces/*.ndjson in each.")],
     manifest: Annotated[
-        Path | None, typer.Option("--manifest", help="What to judge by.", show_default="the one in spec/")
+        Path | None,
+        typer.Option("--manifest", help="What to judge by.", show_default="the first run's, or spec/*.toml"),
     ] = None,
     timeout_s: Annotated[float, typer.Option("--timeout", min=1, help="Seconds for each TLC, at most.")] = 900.0,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object and nothing else.")] = False,
@@ -48,7 +49,7 @@ def conditions_command(
     console = Terminal(stderr=as_json, markup=False)
     reached: list[tuple[RunFile, set[tlc.Place]]] = []
     try:
-        tool, spec = tlc.locate(tlc_jar), manifests.read(manifest or manifests.find())
+        tool, spec = tlc.locate(tlc_jar), manifests.read(manifest_of(runs[0], manifest))
         found = parts(spec)
         places = {part.place for part in found}
         with Progress("conditions") as progress:

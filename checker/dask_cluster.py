@@ -66,7 +66,7 @@ def connect(address: str, packages: Sequence[str] = ("checker",)) -> Iterator["D
         from distributed import Client
     except ModuleNotFoundError as error:
         raise CannotCheck(
-            f"--cluster needs Dask, and there is no {error.name}: `pip install distributed`, here and on the cluster"
+            f"--cluster needs {error.name}, which is missing; pip install 'amberio[cluster]', here and on the cluster"
         ) from None
     for name in ("distributed", "distributed.client"):
         logging.getLogger(name).setLevel(logging.CRITICAL)  # our own errors report lost workers

@@ -37,7 +37,7 @@ def explore_command(
     console = Terminal(stderr=as_json)
     try:
         tool = tlc.locate(tlc_jar)
-        spec = manifests.read(manifest or manifest_of(run))
+        spec = manifests.read(manifest_of(run, manifest))
         with Progress("explore", "replaying the traces") as progress:
             found = ends_of(tool, spec, run, timeout_s=timeout_s)
             chosen = _chosen(found, ends, seed)

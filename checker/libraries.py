@@ -6,8 +6,9 @@ from pathlib import Path
 from typing import Final
 
 from checker.errors import CannotCheck
+from checker.resources import package_directory
 
-COMMUNITY: Final = Path(__file__).parent / "community"
+COMMUNITY: Final = package_directory("checker") / "community"
 """Our own definitions of the most used operators of the TLA+ Community Modules. It ends every search path."""
 
 

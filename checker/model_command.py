@@ -9,13 +9,13 @@ from typing import Annotated
 import typer
 from rich.console import Console
 
-from checker import tlc
+from checker import resources, tlc
 from checker.errors import CannotCheck
 from checker.model import Model, ModelResult, Report, Suite, Twin, TwinResult, check, read_suite
 from checker.results import LogWriter
 from checker.terminal import Terminal, echo, echo_json
 
-SPECS = Path(__file__).resolve().parents[1] / "spec"
+SPECS = resources.specs()
 BEHAVIOUR_STATES = 12  # how many of a counterexample's last states are printed
 
 

@@ -3,7 +3,6 @@
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Final
 
 import msgspec
 
@@ -11,8 +10,7 @@ from checker import manifest as manifests
 from checker.errors import CannotCheck
 from checker.load import Traces
 from checker.operations import HISTORY, Operation
-
-INSTALLED: Final = Path(__file__).resolve().parent.parent
+from checker.resources import spec_file, specs
 
 
 class ArchiveKeys(msgspec.Struct, frozen=True):
@@ -67,22 +65,35 @@ def read_run_file(run_dir: Path) -> RunFile:
         raise CannotCheck(f"{path}: {error}") from error
 
 
-def manifest_of(run_dir: Path) -> Path:
-    """The manifest that a run names, or else the only one in ./spec. Raises CannotCheck if there is no such one.
+def manifest_of(run_dir: Path, given: Path | None = None) -> Path:
+    """The manifest that the user has given, or that the run names, or the only one in ./spec. Raises CannotCheck.
+
+    Amberio's own are named as in its repository, `spec/...`, wherever they are installed. If ./spec has a file of the
+    same name, a run means Amberio's, and the user means that file.
 
     A manifest runs code: Python models, jars, and classes beside its modules. So a run only chooses among the user's
     own, in ./spec, and those installed with the checker. The working directory does not count if it is in the run.
     """
-    named = read_run_file(run_dir).manifest or manifests.find()
+    if given is not None:
+        is_installed = not given.exists() and given.is_relative_to("spec") and spec_file(given).is_file()
+        return spec_file(given) if is_installed else given
+    recorded = read_run_file(run_dir).manifest
+    named = Path(recorded or manifests.find())
+    for known in _manifests_in(specs()) if recorded else ():
+        if named in (known, "spec" / known.relative_to(specs())):
+            return named if named.absolute() == known else known
     is_in_run = Path("spec").absolute().is_relative_to(run_dir.resolve())
-    for folder in (INSTALLED,) if is_in_run else (Path(), INSTALLED):
-        for known in (*folder.glob("spec/*.toml"), *folder.glob("spec/*/manifest.toml")):
-            if known.absolute() == (folder / named).absolute():
-                return known
+    for known in () if is_in_run else _manifests_in(Path("spec")):
+        if known.absolute() == named.absolute():
+            return known
     raise CannotCheck(
         f"{run_dir}: its manifest {named} is neither Amberio's nor in ./spec outside the run. A manifest can run code: "
         "name one that you trust with --manifest"
     )
+
+
+def _manifests_in(folder: Path) -> list[Path]:
+    return [*folder.glob("*.toml"), *folder.glob("*/manifest.toml")]
 
 
 def contradictions(run: RunFile, traces: Traces, operations: Sequence[Operation]) -> Iterator[str]:

@@ -123,7 +123,7 @@ def _replayer(options: Options) -> Iterator[tuple[tlc.Replayer, int]]:
 
 
 def _verify(run_dir: Path, options: Options, verdict: Verdict, stages: Stages, tool: tlc.Replayer, jvms: int) -> None:
-    manifest = manifests.read(options.manifest or manifest_of(run_dir), options.libraries)
+    manifest = manifests.read(manifest_of(run_dir, options.manifest), options.libraries)
     verdict.spec = manifest.name
     run = read_run_file(run_dir)
     verdict.run = run.id or verdict.run

@@ -19,6 +19,7 @@ from checker.manifest import Manifest
 from checker.model import Model, find_models
 from checker.progress import Progress
 from checker.results import WeakenLog, keep_weaken_log
+from checker.run_file import manifest_of
 from checker.terminal import Terminal, echo, echo_json
 from checker.weaken import MODEL_STATES_MAX, Corpus, Judged, Judges, ModelJudge, Report, read_survivors, report
 from checker.weakenings import Weakening, weakenings
@@ -27,7 +28,8 @@ from checker.weakenings import Weakening, weakenings
 def weaken_command(
     runs: Annotated[list[Path], typer.Argument(help="Run directories, with honest traces and corrupted ones.")],
     manifest: Annotated[
-        Path | None, typer.Option("--manifest", help="Whose spec to weaken.", show_default="the one in spec/")
+        Path | None,
+        typer.Option("--manifest", help="Whose spec to weaken.", show_default="the first run's, or spec/*.toml"),
     ] = None,
     only: Annotated[
         list[str] | None, typer.Option("--only", help="Only weakenings with this text in their name (repeatable).")
@@ -58,7 +60,7 @@ def weaken_command(
         if keep_log and (only or sample):
             raise CannotCheck("--keep-log is for a run of all weakenings: leave out --only and --sample")
         with tempfile.TemporaryDirectory(prefix="weaken-") as scratch:
-            spec = _snapshot(manifests.read(manifest or manifests.find()), Path(scratch, "modules"))
+            spec = _snapshot(manifests.read(manifest_of(runs[0], manifest)), Path(scratch, "modules"))
             every = weakenings(spec)
             chosen = _chosen(every, only, sample, seed)
             tool = tlc.locate(tlc_jar)

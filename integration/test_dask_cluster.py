@@ -235,7 +235,7 @@ def test_without_dask_the_commands_say_what_to_install(
 ) -> None:
     monkeypatch.setitem(sys.modules, "distributed", None)
     lines = refused(lock, tmp_path, "tcp://127.0.0.1:1")
-    assert len(lines) == 2 and all("`pip install distributed`" in line for line in lines)
+    assert len(lines) == 2 and all("pip install 'amberio[cluster]'" in line for line in lines)
 
 
 def test_what_belongs_to_this_machine_is_refused_beside_a_cluster(lock: LockRun, tmp_path: Path) -> None:

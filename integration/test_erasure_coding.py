@@ -13,12 +13,13 @@ from pathlib import Path
 
 import pytest
 
+from checker.resources import spec_file
 from checker.verify import Options, verify
 from impl import metrics
 from impl.tests.moved import assert_moved
 from integration.changing import Changing
 from integration.cluster import blob, running, wait_until
-from tracegen.systems.amberio import MANIFEST
+from tracegen.systems.amberio import MANIFEST_NAME
 
 pytestmark = pytest.mark.deep
 
@@ -94,7 +95,7 @@ def test_six_nodes_store_half_as_much_again_and_serve_it_while_any_two_are_down(
 
     six.close()
     (six.root / "run.json").write_text('{"traces_only": true}')
-    verdict = verify(six.root, Options(manifest=MANIFEST))
+    verdict = verify(six.root, Options(manifest=spec_file(MANIFEST_NAME)))
     assert (verdict.status, verdict.spec) == ("accepted", "register and striping"), verdict
 
 

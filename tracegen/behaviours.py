@@ -12,12 +12,13 @@ import typer
 
 from checker.errors import CannotCheck
 from checker.progress import Progress
+from checker.resources import specs
 from checker.terminal import echo
 from checker.tlc import Tool, Walks, locate, run
 from tracegen.errors import HarnessError
 from tracegen.mutants.option import Broken
 
-SPEC: Final = Path(__file__).resolve().parent.parent / "spec" / "tla"
+SPEC: Final = specs() / "tla"
 MODULE: Final = "RegisterWalk"
 LENGTH: Final = 60
 SHORT_COUNT_MAX: Final = 100

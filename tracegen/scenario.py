@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+from checker.resources import package_directory
 from tracegen import operations
 from tracegen.archive.shape import NO_ARCHIVE, ArchiveShape, read_archive
 from tracegen.codes import read_code
@@ -19,7 +20,7 @@ from tracegen.fault_spec import DURATION_S_MAX, FaultSpec, read_fault
 from tracegen.operations import Listed
 from tracegen.reading import TableReader
 
-SCENARIOS: Final = Path(__file__).parent / "scenarios"
+SCENARIOS: Final = package_directory("tracegen") / "scenarios"
 APIS: Final = tuple(operations.KINDS_OF)
 VERSIONING: Final = ("off", "enabled", "suspended")
 DRILLS: Final = (

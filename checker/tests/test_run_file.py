@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from checker.errors import CannotCheck
+from checker.resources import spec_file
 from checker.run_file import manifest_of
 
 
@@ -54,6 +55,15 @@ def test_a_shipped_manifest_is_used_only_if_the_run_names_it(run: Path) -> None:
         manifest_of(run)
     (run / "run.json").write_text('{"manifest": "spec/register.toml"}')
     assert manifest_of(run).is_file()
+
+
+def test_a_file_of_the_same_name_replaces_a_shipped_manifest_only_if_the_user_gives_it(run: Path) -> None:
+    name = Path("spec/register.toml")
+    assert manifest_of(run, name) == spec_file(name)
+    name.parent.mkdir()
+    name.touch()
+    (run / "run.json").write_text(json.dumps({"manifest": str(name)}))
+    assert (manifest_of(run), manifest_of(run, name)) == (spec_file(name), name)
 
 
 def test_a_missing_manifest_is_not_replaced_by_another(run: Path) -> None:

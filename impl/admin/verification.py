@@ -56,7 +56,7 @@ async def verify(
     """Judge the whole history of each path that was used since `since_ms`. Leaves traces and REPORT in `run`."""
     try:
         if importlib.util.find_spec("checker") is None:
-            raise NotYetBuilt("this installation has no checker; run `amberio verify` from a clone of Amberio")
+            raise NotYetBuilt("this installation has no checker; run `amberio verify` where pip has installed Amberio")
         on_stage("copying the traces")
         (run / "traces").mkdir(parents=True)
         await take_snapshot(source, run / "traces", bytes_max)

@@ -64,7 +64,7 @@ class Zfec:
     """Rizzo's code. The library is under the GPL, so it is an extra."""
 
     def __init__(self, k: int, m: int) -> None:
-        zfec = import_module("zfec")  # not `import`, by which the node's image would take it in
+        zfec = import_module("zfec")  # an extra, without type hints
         self._parities = list(range(k, k + m))
         self._encoder, self._decoder = zfec.Encoder(k, k + m), zfec.Decoder(k, k + m)
 

@@ -92,6 +92,5 @@ def _backend(name: str, k: int, m: int) -> Backend:
     try:
         return Copies(k, m) if k == 1 else BACKENDS[name](k, m)
     except ModuleNotFoundError as error:
-        raise InternalError(
-            f"the backend {name} needs {error.name}, which is missing; pip install {error.name}"
-        ) from None
+        package = "'amberio[zfec]'" if name == "zfec" else error.name
+        raise InternalError(f"the backend {name} needs {error.name}, which is missing; pip install {package}") from None

@@ -14,7 +14,6 @@ from typing import IO, Final
 from tracegen.backend.proxy import HOST
 from tracegen.errors import HarnessError
 
-PACKAGES: Final = str(Path(__file__).resolve().parents[2])  # where impl is, independent of the working directory
 PORTS_BELOW_EPHEMERAL: Final = 12_000
 _PR_SET_PDEATHSIG: Final = 1
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
@@ -32,14 +31,13 @@ async def spawn(
 
     It runs in its own session, so that Ctrl-C reaches only the harness, which then stops its nodes.
     """
-    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, (PACKAGES, os.getenv("PYTHONPATH"))))}
     try:
         return await asyncio.create_subprocess_exec(
             *command,
             stdin=asyncio.subprocess.DEVNULL,
             stdout=log,
             stderr=log,
-            env={**environment, **(variables or {})},
+            env={**os.environ, **(variables or {})},
             cwd=cwd,
             user=owner[0] if owner else None,
             group=owner[1] if owner else None,

@@ -32,7 +32,7 @@ _DISK_FIELDS: Final = (
 try:
     import mfusepy
 except (ImportError, OSError) as error:  # OSError: no libfuse
-    raise ImportError(f"this needs FUSE ({error}); install mfusepy, and Debian's fuse3") from error
+    raise ImportError(f"this needs FUSE ({error}); pip install 'amberio[power]', and install Debian's fuse3") from error
 
 
 class Below(Protocol):

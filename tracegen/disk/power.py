@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from tracegen.backend.spawning import PACKAGES
 from tracegen.errors import HarnessError
 from tracegen.places import RunPlaces
 
@@ -44,12 +43,11 @@ class MountedDisk:
             directory.mkdir(parents=True, exist_ok=True)
         if owner is not None:
             os.chown(self._platter, *owner)
-        paths = os.pathsep.join(filter(None, (PACKAGES, os.getenv("PYTHONPATH"))))
         with self._log.open("ab") as log:
             self._process = await asyncio.create_subprocess_exec(
                 *(sys.executable, "-m", self._module, str(self._platter), str(self._mountpoint), *self._arguments),
                 stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE, stderr=log,
-                env={**os.environ, "PYTHONPATH": paths}, start_new_session=True,
+                start_new_session=True,
             )  # fmt: skip
         clock = asyncio.get_running_loop().time
         end_s = clock() + MOUNTED_S

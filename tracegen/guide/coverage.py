@@ -9,8 +9,9 @@ from typing import Final
 
 from checker import manifest
 from checker.errors import CannotCheck
+from checker.resources import spec_file
 from tracegen.errors import HarnessError
-from tracegen.systems.amberio import MANIFEST
+from tracegen.systems.amberio import MANIFEST_NAME
 from tracegen.systems.amberio.watch.reached import Reached
 
 Branch = tuple[str, str]
@@ -61,7 +62,7 @@ def describe(branch: Branch) -> str:
 @cache
 def _manifest() -> manifest.Manifest:
     try:
-        return manifest.read(MANIFEST)
+        return manifest.read(spec_file(MANIFEST_NAME))
     except CannotCheck as error:
         raise HarnessError(str(error)) from error
 

@@ -21,6 +21,7 @@ from typing import Final, Literal
 
 import msgspec
 
+from checker.resources import package_directory
 from tracegen.errors import HarnessError
 from tracegen.mutants.groups import Place
 from tracegen.mutants.start import NotFoundOnce, changed
@@ -28,8 +29,8 @@ from tracegen.systems.amberio.watch.findings import By
 
 Side = By | Literal["crash"]
 """What can catch a mutant: one of the checks of a run, or `tracegen crash`."""
-PATCHES: Final = Path(__file__).parent / "patches"
-SOURCES: Final = Path(__file__).resolve().parents[2]
+PATCHES: Final = package_directory("tracegen.mutants") / "patches"
+SOURCES: Final = package_directory("tracegen").parent
 """File names in mutants are relative to this directory."""
 DIFFS: Final = (".diff", ".patch")
 _HUNK: Final = re.compile(r"@@ -\d+(?:,(\d+))? \+\d+(?:,(\d+))? @@")

@@ -10,6 +10,7 @@ import typer
 
 from checker.consistency import as_text
 from checker.progress import Progress
+from checker.resources import package_directory
 from checker.terminal import echo, echo_json
 from tracegen.errors import HarnessError
 from tracegen.places import RunPlaces, new_run
@@ -19,7 +20,7 @@ from tracegen.systems.loading import load
 from tracegen.systems.run import Settings, SystemVerdict, on_timeline, run_system
 
 RUNS: Final = Path("runs/systems")
-TOY: Final = Path(__file__).with_name("toy")
+TOY: Final = package_directory("tracegen.systems.toy")
 EVIDENCE_CHARACTERS: Final = 100
 
 

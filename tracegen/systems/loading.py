@@ -11,6 +11,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Final
 
+from checker.resources import package_directory
 from tracegen.errors import HarnessError
 from tracegen.systems.calling import describe
 from tracegen.systems.declared import DeclaredSystem
@@ -18,8 +19,8 @@ from tracegen.systems.plugin import System
 
 ENTRY_POINTS: Final = "amberio.systems"
 """The group of entry points. Each names a subclass of System, or the path of a plug-in."""
-HERE: Final = Path(__file__).resolve().parent
-SHIPPED_IN: Final = (HERE, HERE.parents[1] / "examples")
+HERE: Final = package_directory("tracegen.systems")
+SHIPPED_IN: Final = (HERE, package_directory("amberio_examples"))
 FILES: Final = ("system.py", "system.toml")
 """A folder is a plug-in if it has one of these."""
 NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,62}")
@@ -44,7 +45,7 @@ def load(system: str, options: Mapping[str, str] | None = None) -> System:
 
 
 def shipped() -> dict[str, Path]:
-    """The plug-ins of this package and, in a checkout, of `examples/`, by name."""
+    """The plug-ins of this package and of `examples/`, by name."""
     return {folder.name: file for root in SHIPPED_IN for folder in sorted(root.glob("*/")) if (file := _file(folder))}
 
 

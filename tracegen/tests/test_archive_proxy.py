@@ -2,7 +2,6 @@
 
 import asyncio
 import hashlib
-import os
 import random
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -17,7 +16,6 @@ from botocore.exceptions import BotoCoreError, ClientError
 from tracegen.archive.face import Held, WayFaults
 from tracegen.backend.spawning import free_ports
 from tracegen.errors import HarnessError
-from tracegen.systems.amberio.archive import s3_server
 from tracegen.systems.amberio.archive.s3 import BUCKET, S3Behind, S3Process
 
 QUIET_S = 0.5
@@ -290,10 +288,10 @@ def test_what_was_signed_too_long_ago_is_refused(world: World, monkeypatch: pyte
     assert world.run(world.body()) is None
 
 
-def test_without_moto_the_error_names_what_to_install(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_archive_that_cannot_start_says_why(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "moto").mkdir()
     (tmp_path / "moto" / "__init__.py").write_text("raise ImportError('no moto here')")
-    monkeypatch.setattr("tracegen.backend.spawning.PACKAGES", f"{tmp_path}{os.pathsep}{Path.cwd()}")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
     log = tmp_path / "log"
     archive = S3Behind(("n1",), S3Process(log, *free_ports(1)), log, tmp_path / "changes", 5.0)
 
@@ -303,5 +301,5 @@ def test_without_moto_the_error_names_what_to_install(tmp_path: Path, monkeypatc
         finally:
             await archive.stop()
 
-    with pytest.raises(HarnessError, match=f"exit code {s3_server.NO_MOTO}\n.*pip install 'moto"):
+    with pytest.raises(HarnessError, match=r"(?s)exit code 1\n.*no moto here"):
         asyncio.run(story())

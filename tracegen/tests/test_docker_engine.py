@@ -1,8 +1,5 @@
 """The errors for an engine that cannot be used, and the clean-up at one that can."""
 
-import os
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -30,19 +27,6 @@ def test_no_engine_is_one_line_that_says_what_to_do(monkeypatch: pytest.MonkeyPa
     assert text.startswith("tracegen: no Docker engine answers (")
     assert text.rstrip().endswith("start it, as root: dockerd, or use --backend process")
     assert len(text.splitlines()) == 1
-
-
-def test_without_the_sdk_the_error_names_what_to_install(tmp_path: Path) -> None:
-    (tmp_path / "docker.py").write_text("raise ImportError('no docker here')")
-    command = [sys.executable, "-m", "tracegen", "run", "quiet", "--backend", "docker", "--out", str(tmp_path / "run")]
-    paths = f"{tmp_path}{os.pathsep}{Path.cwd()}"
-    ended = subprocess.run(
-        command, capture_output=True, text=True, check=False, env={**os.environ, "PYTHONPATH": paths}
-    )
-    assert ended.returncode == 2
-    assert ended.stderr == (
-        "tracegen: --backend docker needs its SDK (no docker here): pip install docker, or use --backend process\n"
-    )
 
 
 def leave_something(harness: str) -> Mark:

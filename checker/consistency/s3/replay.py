@@ -16,8 +16,9 @@ from checker import tlc
 from checker.consistency.s3.calls import DELETES, LISTS, PUTS, READS, WRITES, Body, Call, Entry, body_digest
 from checker.consistency.s3.judge import folders_of
 from checker.errors import CannotCheck
+from checker.resources import specs
 
-SPEC: Final = Path(__file__).resolve().parents[3] / "spec" / "s3"
+SPEC: Final = specs() / "s3"
 UNKNOWN_WRITES_MAX: Final = 3
 """Each write with an unknown outcome at least doubles TLC's search, so a folder with more is skipped."""
 HEAP_MB: Final = 1024

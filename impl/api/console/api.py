@@ -1,6 +1,7 @@
 """Serves the console's pages and files, to anybody: they say nothing about the cluster but its region."""
 
 from functools import cache
+from importlib import resources
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -43,7 +44,7 @@ _PAGE_HEADERS: Final = (
     ("Referrer-Policy", "no-referrer"),
 )
 _TYPES: Final = {".js": "text/javascript; charset=utf-8", ".css": "text/css; charset=utf-8", ".svg": "image/svg+xml"}
-_HERE: Final = Path(__file__).parent
+_HERE: Final = Path(str(resources.files("impl.api.console")))
 
 
 class ConsoleApi:

@@ -11,7 +11,7 @@ from grpc_tools import protoc
 
 from impl.errors import InternalError
 
-PROTO: Final = Path(__file__).with_name("mems3.proto")
+PROTO: Final = Path(str(resources.files("impl.api.grpc") / "mems3.proto"))
 SERVICE: Final = "mems3.v1.ObjectStore"
 
 Message: TypeAlias = Any

@@ -42,10 +42,8 @@ class Mark:
 
 def connect() -> "DockerClient":
     """Connect to the engine that the environment names. Raises HarnessError if it cannot be used."""
-    try:
-        import docker
-    except ImportError as error:
-        raise HarnessError(f"--backend docker needs its SDK ({error}): pip install docker, {INSTEAD}") from None
+    import docker  # late: slow to import
+
     with understood():
         client = docker.from_env(timeout=ANSWER_S)
         client.ping()

@@ -7,9 +7,9 @@ no rights over the network. This one has NET_ADMIN, to filter packets in the net
 import asyncio
 import json
 import socket
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from checker.resources import package_directory
 from tracegen.backend.docker.engine import Mark, understood
 from tracegen.errors import HarnessError
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from docker import DockerClient
     from docker.models.containers import Container
 
-AGENT: Final = Path(__file__).with_name("agent.py")
+AGENT: Final = package_directory("tracegen.backend.docker") / "agent.py"
 AGENT_THERE: Final = "/harness/agent.py"
 AGENT_PORT: Final = 7000
 DISK: Final = "/disk"

@@ -4,13 +4,11 @@ The harness holds the other end. `python -m tracegen.backend.docker.reaper RUN` 
 removes the run, unless the harness has reported that this is done.
 """
 
-import os
 import subprocess
 import sys
 import time
 from typing import Final
 
-from tracegen.backend.spawning import PACKAGES
 from tracegen.errors import HarnessError
 
 DONE: Final = b"done"
@@ -28,7 +26,6 @@ class Reaper:
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
-            env={**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, (PACKAGES, os.getenv("PYTHONPATH"))))},
             start_new_session=True,  # Ctrl-C must reach only the harness
         )
 

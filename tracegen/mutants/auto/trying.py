@@ -14,13 +14,14 @@ from typing import Final, Literal, TypeVar
 
 import msgspec
 
+from checker.resources import package_directory
 from tracegen.mutants.auto.attempts import HUNG, Attempt, Run
 from tracegen.mutants.auto.operators import Made
 from tracegen.mutants.auto.probes import Probe, with_probes
 from tracegen.mutants.catalogue import SOURCES, Change, Mutant
 from tracegen.mutants.groups import Group, culprits, grouped
 
-ARGUED: Final = Path(__file__).parent / "argued"
+ARGUED: Final = package_directory("tracegen.mutants.auto") / "argued"
 HONEST_S_MAX: Final = 120.0
 HANGS_AFTER_S: Final = 4.0
 SLOWER_MAX: Final = 4

@@ -5,11 +5,9 @@
 docs/decisions.md, 9, lists what else is about Amberio.
 """
 
-from pathlib import Path
 from typing import Final
 
 MANIFEST_NAME: Final = "spec/register.toml"
 """The manifest of its traces as run.json names it: relative, so that a run can be judged on another machine."""
 MEMBERSHIP_MANIFEST_NAME: Final = "spec/moves/manifest.toml"
 """The same for a run in which the membership changes."""
-MANIFEST: Final = Path(__file__).resolve().parents[3] / MANIFEST_NAME

@@ -12,11 +12,12 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import quote
 
+from checker.resources import spec_file
 from tracegen.backend.face import Answer
 from tracegen.errors import HarnessError
 from tracegen.mutants.process import with_changes, write_changes
 from tracegen.scenario import ClusterShape
-from tracegen.systems.amberio import MANIFEST
+from tracegen.systems.amberio import MANIFEST_NAME
 from tracegen.systems.amberio.node_config import REQUEST_S, Site, node_config, write_config
 from tracegen.systems.amberio.probes import HEALTH, says_ready
 from tracegen.systems.amberio.process_cluster import SERVER
@@ -34,7 +35,7 @@ class Amberio(System):
     workloads = ("cas-register", "register")
     faults = ("kill", "kill_all", "restart", "pause", "partition", "partition_bridge", "one_way", "delay")
     options: Mapping[str, str] = {"nodes": "3", "mutant": ""}
-    manifest = MANIFEST
+    manifest = spec_file(MANIFEST_NAME)
 
     def __init__(self, name: str, folder: Path, options: Mapping[str, str]) -> None:
         super().__init__(name, folder, options)

@@ -5,8 +5,8 @@ import os
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from checker.resources import package_directory
 from tracegen.backend.docker.engine import Mark, understood
-from tracegen.backend.docker.images import CHECKOUT
 from tracegen.backend.docker.network import Network
 from tracegen.systems.amberio.archive.s3 import BUCKET, Address
 
@@ -67,7 +67,7 @@ class S3Container:
                 labels=self._mark.labels,
                 networking_config={"EndpointsConfig": {self._network.name: endpoint}},
                 host_config=api.create_host_config(
-                    binds=[f"{CHECKOUT / 'tracegen'}:/harness/tracegen:ro", f"{changes.resolve()}:{CHANGES}"],
+                    binds=[f"{package_directory('tracegen')}:/harness/tracegen:ro", f"{changes.resolve()}:{CHANGES}"],
                     network_mode=self._network.name,
                     cap_drop=["ALL"],
                     cap_add=["DAC_OVERRIDE"],

@@ -15,26 +15,17 @@ from typing import Any, BinaryIO, Final, cast
 from urllib.parse import parse_qs
 
 import msgspec
+from moto.core.models import DEFAULT_ACCOUNT_ID
+from moto.moto_server.werkzeug_app import DomainDispatcherApplication, MotoRequestHandler, create_backend_app
+from moto.s3.models import s3_backends
+from werkzeug.serving import make_server
 
 from tracegen.archive.face import Change
 from tracegen.systems.amberio.archive.metadata import GENERATION, SHIP
 
-NO_MOTO: Final = 3
-"""The exit code if moto is not installed."""
 _VARIABLE: Final = "HTTP_X_AMZ_META_{}"
 """The WSGI variable of a metadata header."""
 _FAILED: Final = "<?xml version='1.0' encoding='UTF-8'?><Error><Code>{}</Code><Message>{}</Message></Error>"
-
-try:
-    from moto.core.models import DEFAULT_ACCOUNT_ID
-    from moto.moto_server.werkzeug_app import DomainDispatcherApplication, MotoRequestHandler, create_backend_app
-    from moto.s3.models import s3_backends
-    from werkzeug.serving import make_server
-except ImportError as error:
-    if __name__ == "__main__":
-        print(f"an archive of kind s3 needs moto ({error}); pip install 'moto[s3,server]'", file=sys.stderr)
-        sys.exit(NO_MOTO)
-    raise
 
 
 class Archive:

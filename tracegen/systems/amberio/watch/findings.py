@@ -8,11 +8,11 @@ from functools import cache
 from typing import Literal
 
 from checker import history, manifest
+from checker.resources import spec_file
 from checker.run_file import read_run_file
 from tracegen.errors import HarnessError
 from tracegen.places import RunPlaces
 from tracegen.report import RunReport
-from tracegen.systems.amberio import MANIFEST
 from tracegen.systems.amberio.watch import events, guards, register, stripes
 from tracegen.systems.amberio.watch.reached import Reached, reached_in
 
@@ -64,7 +64,7 @@ def look(places: RunPlaces, report: RunReport) -> Findings:
 
 @cache
 def _answers(name: str) -> manifest.Answers | None:
-    return manifest.read(MANIFEST.parents[1] / name).answers
+    return manifest.read(spec_file(name)).answers
 
 
 def _in_traces(places: RunPlaces) -> tuple[list[Finding], int, frozenset[Reached]]:

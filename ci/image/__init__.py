@@ -1,1 +1,0 @@
-"""Prepares the container images: `wheels.py` downloads their packages."""

@@ -1,0 +1,24 @@
+"""The node's image has the server's dependencies, and nothing of the harness."""
+
+from importlib import metadata
+
+import pytest
+from packaging.utils import canonicalize_name
+
+from integration.test_layout import imported, sources
+from tracegen.backend.docker.requirements import HARNESS_ONLY, installed_versions, of_node, of_rig
+
+
+@pytest.mark.gate
+def test_the_node_requires_what_the_server_imports() -> None:
+    owners = metadata.packages_distributions()
+    modules = {module.partition(".")[0] for file in sources("impl") for module in imported(file)} - {"impl"}
+    used = {canonicalize_name(owner) for module in modules for owner in owners.get(module, ())}
+    assert {each.name for each in of_node()} - used == {"async-timeout"}, "add it to HARNESS_ONLY"
+    of_other_extras = {"fastavro", "pyarrow", "pyiceberg", "pyparsing", "sqlglot"}
+    assert used - installed_versions(of_node()).keys() == of_other_extras
+    assert not HARNESS_ONLY & used
+
+
+def test_the_dependencies_of_an_extra_are_followed() -> None:
+    assert installed_versions(of_rig())["py-partiql-parser"] == metadata.version("py-partiql-parser")
