@@ -13,7 +13,7 @@ from typing import Final
 from impl.storage.log.files import RealFiles
 from tracegen.backend.sim.crash.log_engine import FAILURES, Subject
 from tracegen.backend.sim.crash.memory_files import MemoryFiles
-from tracegen.backend.sim.crash.recording import MARK
+from tracegen.backend.sim.crash.recorder import MARK
 
 DIRECTORY: Final = "hot"
 """Which the files create themselves."""

@@ -13,6 +13,8 @@ import msgspec
 
 from tracegen.disk.platter import NOT_FOR_DISKS
 
+MARK: Final = "user.amberio.mark"
+FAIL_SYNC: Final = "user.amberio.fail-sync"
 ROOT: Final = 0
 """The number of the mounted directory."""
 

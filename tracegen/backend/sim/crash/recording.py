@@ -8,15 +8,11 @@ attribute makes a sync fail.
 import sys
 import threading
 from pathlib import Path
-from typing import Final
 
 import msgspec
 
-from tracegen.backend.sim.crash.recorder import Recorder
+from tracegen.backend.sim.crash.recorder import FAIL_SYNC, MARK, Recorder
 from tracegen.disk.passthrough import Passthrough, serve, unmount
-
-MARK: Final = "user.amberio.mark"
-FAIL_SYNC: Final = "user.amberio.fail-sync"
 
 
 class Recording(Passthrough):

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from impl.model import VIRGIN, Register
 from impl.storage.uses import Part
-from tracegen.backend.sim.crash.recording import FAIL_SYNC, MARK
+from tracegen.backend.sim.crash.recorder import FAIL_SYNC, MARK
 
 
 @dataclass
