@@ -1,4 +1,4 @@
-"""compose.yaml and the recipes for CI agree with the server, the harness and make."""
+"""The Compose files agree with the server."""
 
 import subprocess
 from pathlib import Path
@@ -6,15 +6,12 @@ from typing import Any
 
 import pytest
 import yaml
-from typer.testing import CliRunner
 
 from impl.config.file import read_tree, settings_of
 from integration.packages import from_conda_forge
-from tracegen.cli import app
 
 ROOT = Path(__file__).resolve().parent.parent
 CLUSTER = ROOT / "ci" / "compose" / "cluster.yaml"
-RECIPES = sorted((ROOT / "ci" / "recipes").glob("*.yml"))
 
 
 def written(file: Path) -> Any:
@@ -54,26 +51,3 @@ def test_prometheus_asks_every_node() -> None:
     (targets,) = job["static_configs"]
     assert targets["targets"] == [f"{name}:8080" for name in nodes()]
     assert len(nodes()) == 3
-
-
-def commands(recipe: Any) -> list[str]:
-    """Every command line in a recipe, whatever its CI system calls them."""
-    if isinstance(recipe, dict):
-        found = [line for value in recipe.values() for line in commands(value)]
-        return found + ([recipe["run"]] if "run" in recipe else [])
-    if isinstance(recipe, list):
-        return [line for value in recipe for line in ([value] if isinstance(value, str) else commands(value))]
-    return []
-
-
-@pytest.mark.parametrize("file", RECIPES, ids=lambda file: file.stem)
-def test_a_recipe_runs_the_suite_and_a_bounded_soak_that_exist_and_keeps_what_they_report(file: Path) -> None:
-    recipe = written(file)
-    lines = commands(recipe)
-    assert any(line.startswith("make test") for line in lines)
-    (soak,) = (line for line in lines if "tracegen soak" in line)
-    words = [word for word in soak.split() if word.startswith("--")]
-    help_text = CliRunner().invoke(app, ["soak", "--help"], env={"COLUMNS": "200"}).output
-    assert {"--minutes", "--backend"} <= set(words) and all(word in help_text for word in words)
-    text = file.read_text(encoding="utf-8")
-    assert "REPORTS=reports" in text and "AMBERIO_DOCKER: required" in text

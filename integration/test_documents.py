@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from tracegen.ci_job import SUMMARY
+
 ROOT = Path(__file__).resolve().parent.parent
 OF_OTHERS = {".venv", ".venv-clients", "build", "runs"}
 DOCUMENTS = sorted(
@@ -41,7 +43,7 @@ def test_functions_are_defined_where_documents_place_them(document: Path) -> Non
 
 
 def test_no_source_cites_a_document_that_is_not_in_the_repository() -> None:
-    known = {document.name for document in DOCUMENTS}
+    known = {document.name for document in DOCUMENTS} | {SUMMARY}
     packages = ("impl", "checker", "tracegen", "integration", "ci")
     files = [*DOCUMENTS, *(file for package in packages for file in (ROOT / package).rglob("*.py"))]
     cited = [(file, name) for file in files for name in CITED.findall(file.read_text(encoding="utf-8"))]

@@ -22,7 +22,9 @@ TIMEOUT_S = 60.0
 def read_until(descriptor: int, text: str, count: int = 1) -> str:
     output = ""
     while output.count(text) < count:
-        assert select.select([descriptor], [], [], TIMEOUT_S)[0] and (more := os.read(descriptor, 4096)), output
+        assert select.select([descriptor], [], [], TIMEOUT_S)[0], output
+        more = os.read(descriptor, 4096)
+        assert more, output
         output += more.decode()
     return output
 

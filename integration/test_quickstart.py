@@ -19,16 +19,17 @@ from integration.cluster import wait_until
 from tracegen.backend.spawning import free_ports
 
 STOP_S = 30.0
+PROGRAM = (sys.executable, "-m", "impl.server")
 
 
 class Started:
     """A running server; `printed` is all its output so far."""
 
-    def __init__(self, output: Path, typed: Sequence[str], stdin: int) -> None:
+    def __init__(self, output: Path, command: Sequence[str], stdin: int) -> None:
         self.output = output
         with self.output.open("wb") as output_file:
             self.process = subprocess.Popen(
-                [sys.executable, "-m", "impl.server", *typed],
+                command,
                 stdin=stdin, stdout=output_file, stderr=output_file, start_new_session=True,
             )  # fmt: skip
 
@@ -59,8 +60,10 @@ def quickstart(directory: Path, *options: str, stdin: int = subprocess.DEVNULL) 
 
 
 @contextmanager
-def server(output: Path, *typed: str, stdin: int = subprocess.DEVNULL) -> Iterator[Started]:
-    started = Started(output, typed, stdin)
+def server(
+    output: Path, *typed: str, stdin: int = subprocess.DEVNULL, program: Sequence[str] = PROGRAM
+) -> Iterator[Started]:
+    started = Started(output, [*program, *typed], stdin)
     try:
         yield started
     finally:

@@ -88,7 +88,8 @@ def reseed(config: Config, as_json: AsJson = False) -> None:
     settings = load(config, os.environ)
     if settings.log.backend == "none":
         raise CommandError(f"{config}: log.backend is none; give the configuration of the nodes that had a log")
-    hwm, seq = asyncio.run(_reseed(settings))
+    with progress("reading the archive"):
+        hwm, seq = asyncio.run(_reseed(settings))
     if as_json:
         print_json({"hwm": hwm, "seq": seq})
     else:

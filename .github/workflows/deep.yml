@@ -1,0 +1,27 @@
+# All tests, every night, in shards.
+name: deep
+
+on:
+  schedule: [{cron: "17 2 * * *"}]
+  workflow_dispatch:
+
+permissions: {contents: read}
+
+jobs:
+  deep:
+    runs-on: ubuntu-latest
+    timeout-minutes: 360
+    strategy:
+      fail-fast: false
+      matrix: {shard: [1, 2, 3, 4, 5, 6, 7, 8]}
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with: {python-version: "3.11"}
+      - uses: mamba-org/setup-micromamba@v2
+      - run: >-
+          sudo env "PATH=$PATH" AMBERIO_DOCKER=required
+          make test-deep SHARD=${{ matrix.shard }}/${{ strategy.job-total }} REPORTS=reports
+      - if: always()
+        uses: actions/upload-artifact@v4
+        with: {name: "deep-${{ matrix.shard }}", path: reports, if-no-files-found: ignore}

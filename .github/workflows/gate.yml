@@ -1,0 +1,35 @@
+# What gates a merge. Require the jobs `gate` and `test` for the main branch.
+name: gate
+
+on:
+  pull_request:
+  push: {branches: [main]}
+
+permissions: {contents: read}
+
+jobs:
+  gate:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with: {python-version: "3.11"}
+      - uses: mamba-org/setup-micromamba@v2
+      # Tests install Debian packages and mount disks, which needs root. sudo would replace PATH.
+      - run: sudo env "PATH=$PATH" REPORTS=reports .ci/run
+      - if: always()
+        uses: actions/upload-artifact@v4
+        with: {name: gate, path: reports, if-no-files-found: ignore}
+
+  test:
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix: {python: ["3.11", "3.14"]}
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with: {python-version: "${{ matrix.python }}"}
+      - run: make test PYTHON=python${{ matrix.python }}

@@ -1,0 +1,49 @@
+name: Amberio
+description: Gate a merge on `checker verify` or `tracegen system`, with JUnit and a job summary. See docs/gating.md.
+
+inputs:
+  command:
+    description: "`checker verify ...` or `tracegen system ...`. Quotes group words; nothing is expanded."
+    required: true
+  packages:
+    description: Further Python packages, such as the driver that a plug-in imports, separated by spaces.
+    default: ""
+  reports:
+    description: The directory for the JUnit file, the summary and the HTML report.
+    default: amberio-reports
+  artifact:
+    description: The name under which that directory is uploaded; empty for no upload.
+    default: amberio-reports
+
+runs:
+  using: composite
+  steps:
+    - id: python
+      uses: actions/setup-python@v5
+      with: {python-version: "3.11", update-environment: false}
+    # Inputs reach the scripts only as variables, so the shell never parses them.
+    - name: Install Amberio
+      shell: bash
+      env:
+        PYTHON: ${{ steps.python.outputs.python-path }}
+        AMBERIO_PACKAGES: ${{ inputs.packages }}
+      run: |
+        read -ra packages <<< "${AMBERIO_PACKAGES//$'\n'/ }"
+        place=$RUNNER_TEMP/amberio
+        "$PYTHON" -m pip install --quiet --upgrade --target "$place/uv" --require-hashes \
+          --requirement <(sed -n '/^uv==/,/[^\\]$/p' "$GITHUB_ACTION_PATH/ci/requirements.lock")
+        "$PYTHON" -m venv --without-pip "$place/venv"
+        "$place/uv/bin/uv" pip install --python "$place/venv" --constraint "$GITHUB_ACTION_PATH/ci/requirements.lock" \
+          -- "$GITHUB_ACTION_PATH" "${packages[@]}"
+    - name: Check
+      shell: bash
+      env:
+        AMBERIO_COMMAND: ${{ inputs.command }}
+        AMBERIO_REPORTS: ${{ inputs.reports }}
+      run: |
+        "$RUNNER_TEMP/amberio/venv/bin/python" -P -m tracegen.ci_job "$AMBERIO_COMMAND" "$AMBERIO_REPORTS"
+    - if: always() && inputs.artifact != ''
+      uses: actions/upload-artifact@v4
+      with:
+        name: ${{ inputs.artifact }}
+        path: ${{ inputs.reports }}

@@ -1,0 +1,21 @@
+# Gates a merge on `checker verify` or `tracegen system`. A job extends .amberio and sets (see docs/gating.md):
+#   AMBERIO_SOURCE    where Amberio comes from: git+URL@COMMIT, a wheel, or a directory
+#   AMBERIO_COMMAND   `checker verify ...` or `tracegen system ...`
+#   AMBERIO_PACKAGES  optional: further Python packages, separated by spaces
+.amberio:
+  image: python:3.11
+  script:
+    - |
+      read -ra packages <<< "$(tr '\n' ' ' <<< "${AMBERIO_PACKAGES-}")"
+      place=${TMPDIR:-/tmp}/amberio-$CI_JOB_ID
+      mkdir -m 700 "$place"
+      python3 -m pip install --quiet --target "$place/uv" uv
+      python3 -m venv --without-pip "$place/venv"
+      "$place/uv/bin/uv" pip install --python "$place/venv" -- "${AMBERIO_SOURCE:?is not set}" "${packages[@]}"
+    - |
+      "${TMPDIR:-/tmp}/amberio-$CI_JOB_ID/venv/bin/python" -P -m tracegen.ci_job "$AMBERIO_COMMAND" amberio-reports
+  artifacts:
+    when: always
+    expose_as: Amberio
+    paths: [amberio-reports/]
+    reports: {junit: amberio-reports/junit.xml}
