@@ -167,7 +167,7 @@ def test_a_waiting_caller_gets_an_error_when_all_calls_are_taken_back(two_worker
 
 def test_ctrl_c_ends_a_swarm_and_takes_back_its_seeds(two_workers: Farm, tmp_path: Path) -> None:
     # a shell's background job, as CI may use, ignores SIGINT, and so do its children
-    heeding = "import signal as s; s.signal(s.SIGINT, s.default_int_handler); from tracegen.cli import main; main()"
+    heeding = "import signal as s; s.signal(s.SIGINT, s.default_int_handler); import tracegen.__main__ as t; t.main()"
     command = [sys.executable, "-c", heeding, "sim", "--seeds", "1..9999", "--cluster", two_workers.address]
     with subprocess.Popen([*command, "--keep", str(tmp_path)], stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as sim:
         try:

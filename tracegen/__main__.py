@@ -1,5 +1,14 @@
-"""`python -m tracegen`: the same as the command `tracegen`."""
+"""The entry point of `tracegen` and `python -m tracegen`. cli.py has the commands."""
 
-from tracegen.cli import main
+from checker.progress import Progress
 
-main()
+
+def main() -> None:
+    """Run the command line."""
+    with Progress("tracegen", "starting"):  # the first start after an installation compiles for seconds
+        from tracegen.cli import app
+    app(prog_name="tracegen")
+
+
+if __name__ == "__main__":
+    main()

@@ -249,11 +249,6 @@ for name, command in (
     app.command(name, epilog=str(EXIT_CODES[name]))(command)
 
 
-def main() -> None:
-    """The entry point of the command `tracegen`."""
-    app(prog_name="tracegen")
-
-
 # -- implementation of the commands
 
 
