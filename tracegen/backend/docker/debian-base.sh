@@ -7,26 +7,24 @@ set -euo pipefail
 image=${1:?the name of the image}
 suite=${DEBIAN_SUITE:-bookworm}
 mirror=${DEBIAN_MIRROR:-http://deb.debian.org/debian}
-packages=python3,ca-certificates,iptables,libfaketime
+packages=python3,passwd,ca-certificates,iptables,libfaketime
 
 no() { echo "$image cannot be made: $1"; exit 3; }
 
 docker image inspect "$image" > /dev/null 2>&1 && exit 0
-[ "$(id -u)" = 0 ] || no "debootstrap must be root; as root: bash $0 $image"
+[ "$(id -u)" = 0 ] || no "mmdebstrap must be root; as root: bash $0 $image"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-if ! command -v debootstrap > /dev/null; then
-  command -v apt-get > /dev/null || no "debootstrap is not installed, nor is there apt-get to install it with"
-  echo "installing debootstrap" >&2
+if ! command -v mmdebstrap > /dev/null; then
+  command -v apt-get > /dev/null || no "mmdebstrap is not installed, nor is there apt-get to install it with"
+  echo "installing mmdebstrap" >&2
   export DEBIAN_FRONTEND=noninteractive
-  { apt-get update && apt-get -o DPkg::Lock::Timeout=120 install -y --no-install-recommends debootstrap; } \
-    > "$work/log" 2>&1 || no "debootstrap cannot be installed: $(tail -n 1 "$work/log")"
+  { apt-get update && apt-get -o DPkg::Lock::Timeout=120 install -y --no-install-recommends \
+      mmdebstrap debian-archive-keyring; } \
+    > "$work/log" 2>&1 || no "mmdebstrap cannot be installed: $(tail -n 1 "$work/log")"
 fi
-echo "installing Debian $suite with debootstrap" >&2
-debootstrap --variant=minbase --include="$packages" "$suite" "$work/root" "$mirror" > "$work/log" 2>&1 \
-  || no "debootstrap: $(tail -n 1 "$work/log")"
-cd "$work/root"
-rm -rf var/cache/apt/archives/*.deb var/lib/apt/lists/* usr/share/{doc,man,locale,info,i18n} var/log/*.log
+echo "installing Debian $suite" >&2
+mmdebstrap --variant=apt --include="$packages" --dpkgopt=path-exclude=/usr/share/{doc,man,locale,info,i18n}/'*' \
+  "$suite" "$work/root.tar" "$mirror" > "$work/log" 2>&1 < /dev/null || no "$(grep -m 1 '^E:' "$work/log")"
 echo "importing $image" >&2
-tar --create --numeric-owner . | docker import --change 'ENV LANG=C.UTF-8' --change 'CMD ["python3"]' - "$image" \
-  > /dev/null
+docker import --change 'ENV LANG=C.UTF-8' --change 'CMD ["python3"]' "$work/root.tar" "$image" > /dev/null
