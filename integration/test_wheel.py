@@ -148,6 +148,7 @@ def test_a_new_spec_is_written(shell: Shell, tmp_path: Path) -> None:
     [
         ("cluster", "tracegen sim --seeds 1 --cluster tcp://127.0.0.1:1"),
         ("grpc", "tracegen run mixed-apis"),
+        ("iceberg", "tracegen run tables-under-faults --backend sim"),
         ("power", "tracegen crash --seeds 1"),
     ],
 )

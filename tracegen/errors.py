@@ -1,5 +1,8 @@
 """Errors of the harness itself. Each message gives the cause, the value seen, and what to do."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+
 
 class HarnessError(Exception):
     """The run could not be carried out (exit code 2): a bad scenario, a port in use, a node that does not start."""
@@ -19,3 +22,12 @@ class NotSent(Exception):
 
 class Lost(Exception):
     """The request was sent, but no answer came. Its outcome is unknown, and the node may still carry it out later."""
+
+
+@contextmanager
+def importing(extra: str, scenario: str) -> Iterator[None]:
+    """Turns a failed import into a HarnessError that names the extra which the scenario needs."""
+    try:
+        yield
+    except ModuleNotFoundError as error:
+        raise HarnessError(f"{scenario} needs {error.name}, which is missing; pip install 'amberio[{extra}]'") from None

@@ -21,7 +21,7 @@ from checker.progress import Notify
 from checker.run_file import ArchiveKeys
 from tracegen.archive.shape import KEY_PREFIX
 from tracegen.backend.face import Cluster
-from tracegen.errors import HarnessError
+from tracegen.errors import HarnessError, importing
 from tracegen.history import Recorder, RunClock
 from tracegen.nemesis.inject import Injection, inject
 from tracegen.operations import Listed
@@ -165,7 +165,8 @@ class _Run:
                 await write_first(self._shared, self._scenario.archive)
             await self._shared.api.begin_load(self._cluster)
             if self._scenario.cluster.drill == "catalog":
-                from tracegen.systems.amberio.drills.catalog import CatalogDrill  # late: it needs an extra
+                with importing("iceberg", self._scenario.name):
+                    from tracegen.systems.amberio.drills.catalog import CatalogDrill
 
                 self._drill = CatalogDrill(
                     self._cluster, str(self._seed), lambda: self._recorder.clock.now_us() // 1000

@@ -3,7 +3,7 @@
 from typing import Protocol
 
 from tracegen.backend.face import Cluster, Connection
-from tracegen.errors import HarnessError
+from tracegen.errors import importing
 from tracegen.history import Kind
 from tracegen.scenario import Scenario
 from tracegen.systems.amberio.workload.asked import Read, Write
@@ -48,10 +48,8 @@ class Api(Protocol):
 def api_of(scenario: Scenario) -> Api:
     """The API that a scenario's clients use."""
     if scenario.cluster.apis == "mixed":
-        try:
-            from tracegen.systems.amberio.workload.mixed import Mixed  # only this needs grpcio
-        except ModuleNotFoundError as error:
-            raise HarnessError(f"{scenario.name} needs {error.name}; pip install 'amberio[grpc]'") from None
+        with importing("grpc", scenario.name):
+            from tracegen.systems.amberio.workload.mixed import Mixed
         return Mixed(scenario.bucket)
     if scenario.workload.api == "s3":
         return S3(scenario.bucket, scenario.workload.versioning, scenario.workload.encryption)
