@@ -16,6 +16,8 @@ from checker import tlc
 from checker.errors import CannotCheck
 from checker.manifest import Manifest
 from checker.model import Model, find_models
+from checker.progress import Progress
+from checker.run_file import manifest_of
 from checker.terminal import Terminal, echo, echo_json
 from checker.weaken import MODEL_STATES_MAX, Corpus, Judged, Judges, ModelJudge, Report, read_survivors, report
 from checker.weakenings import Weakening, weakenings
@@ -24,7 +26,8 @@ from checker.weakenings import Weakening, weakenings
 def weaken_command(
     runs: Annotated[list[Path], typer.Argument(help="Run directories, with honest traces and corrupted ones.")],
     manifest: Annotated[
-        Path | None, typer.Option("--manifest", help="Whose spec to weaken.", show_default="the one in spec/")
+        Path | None,
+        typer.Option("--manifest", help="Whose spec to weaken.", show_default="the first run's, or spec/*.toml"),
     ] = None,
     only: Annotated[
         list[str] | None, typer.Option("--only", help="Only weakenings with this text in their name (repeatable).")
@@ -49,7 +52,7 @@ def weaken_command(
     console = Terminal(stderr=as_json)
     try:
         with tempfile.TemporaryDirectory(prefix="weaken-") as scratch:
-            spec = _snapshot(manifests.read(manifest or manifests.find()), Path(scratch, "modules"))
+            spec = _snapshot(manifests.read(manifest_of(runs[0], manifest)), Path(scratch, "modules"))
             every = weakenings(spec)
             chosen = _chosen(every, only, sample, seed)
             tool = tlc.locate(tlc_jar)
@@ -71,11 +74,11 @@ def weaken_command(
 
 def _judge(console: Console, judges: Judges, chosen: list[Weakening]) -> list[Judged]:
     left = reversed(range(len(chosen)))
-    with console.status(f"{len(chosen)} weakenings in the corpus …") as status:
+    with Progress("weaken", f"{len(chosen)} weakenings in the corpus") as progress:
 
         def seen(one: Judged) -> None:
             console.print(_line(one), markup=False)
-            status.update(f"{next(left)} weakenings left …")
+            progress.notify(f"{next(left)} weakenings left")
 
         return judges.judge(chosen, seen)
 
@@ -101,7 +104,7 @@ def _chosen(every: list[Weakening], only: list[str] | None, sample: int | None, 
 
 
 def _corpus(console: Console, tool: tlc.Tool, spec: Manifest, run: Path, timeout_s: float) -> Corpus:
-    with console.status("the corpus, as the spec is …"):
+    with Progress("weaken", "the corpus, as the spec is"):
         corpus = Corpus(tool, spec, run, timeout_s)
     console.print(
         f"{run}: {len(corpus.names)} traces with {corpus.events:,} events; the spec accepts {len(corpus.accepted)}",

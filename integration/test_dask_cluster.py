@@ -168,7 +168,7 @@ def test_a_waiting_caller_gets_an_error_when_all_calls_are_taken_back(two_worker
 
 def test_ctrl_c_ends_a_swarm_and_takes_back_its_seeds(two_workers: Farm, tmp_path: Path) -> None:
     # a shell's background job, as CI may use, ignores SIGINT, and so do its children
-    heeding = "import signal as s; s.signal(s.SIGINT, s.default_int_handler); from tracegen.cli import main; main()"
+    heeding = "import signal as s; s.signal(s.SIGINT, s.default_int_handler); import tracegen.__main__ as t; t.main()"
     command = [sys.executable, "-c", heeding, "sim", "--seeds", "1..9999", "--cluster", two_workers.address]
     with subprocess.Popen([*command, "--keep", str(tmp_path)], stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as sim:
         try:
@@ -236,7 +236,7 @@ def test_without_dask_the_commands_say_what_to_install(
 ) -> None:
     monkeypatch.setitem(sys.modules, "distributed", None)
     lines = refused(lock, tmp_path, "tcp://127.0.0.1:1")
-    assert len(lines) == 2 and all("`pip install distributed`" in line for line in lines)
+    assert len(lines) == 2 and all("pip install 'amberio[cluster]'" in line for line in lines)
 
 
 def test_what_belongs_to_this_machine_is_refused_beside_a_cluster(lock: LockRun, tmp_path: Path) -> None:

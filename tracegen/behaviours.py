@@ -11,12 +11,14 @@ import msgspec
 import typer
 
 from checker.errors import CannotCheck
+from checker.progress import Progress
+from checker.resources import specs
 from checker.terminal import echo
 from checker.tlc import Tool, Walks, locate, run
 from tracegen.errors import HarnessError
 from tracegen.mutants.option import Broken
 
-SPEC: Final = Path(__file__).resolve().parent.parent / "spec" / "tla"
+SPEC: Final = specs() / "tla"
 MODULE: Final = "RegisterWalk"
 LENGTH: Final = 60
 SHORT_COUNT_MAX: Final = 100
@@ -99,13 +101,15 @@ def behaviours_command(
     done = steps = 0
     parted: list[str] = []
     try:
-        behaviours = walk(locate(tlc_jar), count, seed)
-        while together := list(islice(behaviours, TOGETHER)):
-            walks = [[WalkStep(str(line.step[0]), line.step[1:], line.after) for line in one] for one in together]
-            for number, mismatch in enumerate(mismatches(walks, mutant or ()), done + 1):
-                if mismatch is not None:
-                    parted.append(f"behaviour {number} of seed {seed}: {mismatch}")
-            done, steps = done + len(walks), steps + sum(map(len, walks))
+        with Progress("behaviours", f"TLC generates {count:,}") as progress:
+            behaviours = walk(locate(tlc_jar), count, seed)
+            while together := list(islice(behaviours, TOGETHER)):
+                progress.notify(f"{done:,} of {count:,} replayed")
+                walks = [[WalkStep(str(line.step[0]), line.step[1:], line.after) for line in one] for one in together]
+                for number, mismatch in enumerate(mismatches(walks, mutant or ()), done + 1):
+                    if mismatch is not None:
+                        parted.append(f"behaviour {number} of seed {seed}: {mismatch}")
+                done, steps = done + len(walks), steps + sum(map(len, walks))
     except (CannotCheck, HarnessError) as error:
         echo(f"tracegen: {error}", err=True)
         raise typer.Exit(2) from None

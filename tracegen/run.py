@@ -17,10 +17,11 @@ from typing import Final, Protocol
 import msgspec
 
 from checker.history import archive
+from checker.progress import Notify
 from checker.run_file import ArchiveKeys
 from tracegen.archive.shape import KEY_PREFIX
 from tracegen.backend.face import Cluster
-from tracegen.errors import HarnessError
+from tracegen.errors import HarnessError, importing
 from tracegen.history import Recorder, RunClock
 from tracegen.nemesis.inject import Injection, inject
 from tracegen.operations import LISTS, Listed
@@ -57,9 +58,6 @@ TICK_S: Final = 0.5
 _DISK_FAILED: Final = ("the disk failed", "<Code>InternalError</Code>")
 LOAD_GRACE_S: Final = 60.0  # for operations in progress when the load ends; clients have time-outs
 FOREVER_US: Final = 1 << 62
-
-Notify = Callable[[str], None]
-"""Called repeatedly with the current step, for a progress line."""
 
 
 class Inspected(Protocol):
@@ -174,7 +172,8 @@ class _Run:
                 await write_first(self._shared, self._scenario.archive)
             await self._shared.api.begin_load(self._cluster)
             if self._scenario.cluster.drill == "catalog":
-                from tracegen.systems.amberio.drills.catalog import CatalogDrill  # late: it needs an extra
+                with importing("iceberg", self._scenario.name):
+                    from tracegen.systems.amberio.drills.catalog import CatalogDrill
 
                 self._drill = CatalogDrill(
                     self._cluster, str(self._seed), lambda: self._recorder.clock.now_us() // 1000
