@@ -12,7 +12,7 @@ SHARD ?= 1/1
 PYTEST = $(BIN)/pytest --numprocesses $(JOBS) --dist loadfile --no-loadscope-reorder --durations 10 \
   $(if $(SAMPLE),--sample $(SAMPLE)) $(if $(REPORTS),--junitxml "$(REPORTS)/$@.xml")
 
-.PHONY: help setup demo test gate test-deep lint fuzz model mutants sim honest hunt weaken clients engines pyiceberg-suite volumes log-tier guest bench bench-peers containers image docs reference lock clean
+.PHONY: help setup demo test gate test-deep lint atheris fuzz model mutants sim honest hunt weaken clients engines pyiceberg-suite volumes log-tier guest bench bench-peers containers image docs reference lock clean
 
 help:  ## list these targets
 	@grep -E '^[a-z-]+:.*##' Makefile | sed -E 's/:.*## /\t/' | expand -t 12
@@ -34,7 +34,7 @@ gate: lint  ## what a merge must pass: `make test`, models, simulations, mutants
 	$(MAKE) --no-print-directory test TEST_OPTIONS=--no-skips
 	$(PYTEST) --suite gate
 
-test-deep: .venv/.ready  ## every test at full size (hours; needs root); resumes where it was stopped; SHARD=2/8: a part
+test-deep: atheris  ## every test at full size (hours; needs root); resumes where it was stopped; SHARD=2/8: a part
 	$(PYTEST) --suite deep --shard $(SHARD) --journal build/test-deep
 
 lint: .venv/.ready  ## check style and types
@@ -42,8 +42,10 @@ lint: .venv/.ready  ## check style and types
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 
-fuzz: .venv/.ready  ## feed each parser of untrusted input a million inputs, guided by coverage where atheris has a wheel
-	$(BIN)/pip install --quiet --only-binary :all: "atheris>=3" || echo "atheris cannot be installed here; using random inputs"
+atheris: .venv/.ready
+	ci/uv pip install --quiet --python $(BIN)/python --only-binary :all: "atheris>=3" || echo "atheris cannot be installed here"
+
+fuzz: atheris  ## feed each parser of untrusted input a million inputs, guided by coverage where atheris has a wheel
 	nice -n 15 $(BIN)/python -m ci.fuzz
 
 model: .venv/.ready  ## check every bounded model, the long ones too, and refute every broken twin (an hour or more)

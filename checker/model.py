@@ -288,7 +288,7 @@ def check_twin(tool: tlc.Tool, model: Model, twin: Twin, *, workers: int, timeou
             config,
             workers=workers,
             heap_mb=HEAP_MB,
-            is_short=model.is_short,
+            is_short=True,  # the search ends at the first violation, long before the model's size matters
             timeout_s=timeout_s,
         )
     fault = cannot = None

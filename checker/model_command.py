@@ -12,6 +12,7 @@ from rich.console import Console
 from checker import resources, tlc
 from checker.errors import CannotCheck
 from checker.model import Model, ModelResult, Report, Suite, Twin, TwinResult, check, read_suite
+from checker.progress import Progress
 from checker.results import Recorder
 from checker.terminal import Terminal, echo, echo_json
 
@@ -81,14 +82,14 @@ def _show(
     """Run the check, and print a line for each result as it comes; `names` has what is checked, in order."""
     width = max(map(len, names))
     console.print(f"{'':{width}}  {'states':>10}  {'seconds':>7}")
-    with console.status(f"{names[0]} …") as status:
+    with Progress("checking", names[0]) as progress:
         left = iter(names[1:])
 
         def seen(result: ModelResult | TwinResult) -> None:
             console.print(_line(result, width), markup=False)
             if recorder is not None and isinstance(result, ModelResult):
                 recorder.record(result)
-            status.update(f"{next(left, 'done')} …")
+            progress.notify(next(left, "done"))
 
         return run(seen=seen)
 

@@ -46,6 +46,8 @@ from integration.blob_model import (
 from integration.cluster import BLOBS, Nodes, Reply, running
 from tracegen.mutants.process import with_changes, write_changes
 
+pytestmark = pytest.mark.gate
+
 PREFIX_BYTES = len("walk000000/")
 SEGMENTS = ("a", "b.txt", ".hidden", "..c", "...", "d e", "+", "a+b", "%", "%2F", "%2e%2e", "100%", "é", "e\u0301", "Å")
 SEGMENTS += (

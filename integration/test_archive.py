@@ -30,6 +30,8 @@ from impl.errors import (
 from integration.archives import KINDS, PART_BYTES, Opened, opened
 from integration.moto_server import Moto, running
 
+pytestmark = pytest.mark.gate
+
 LONG = "x" * 64
 KEYS = (
     *("a", "a/", "a/b", "a-b", "a0", "a//b", "/", "/a", "//", ".", "..", "../a", "a/../b", "A", "é", "\U0001f600"),

@@ -7,7 +7,11 @@ import subprocess
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import pytest
+
 from integration.cluster import Nodes, running, wait_until
+
+pytestmark = pytest.mark.gate
 
 BODY = random.Random(0).randbytes(100_000)
 ENCRYPTED = {"x-amz-server-side-encryption": "AES256"}

@@ -33,6 +33,8 @@ from integration.archives import bucket_of, open_moto, s3_settings
 from integration.moto_server import Fault, Moto, running
 from tracegen.backend.spawning import free_ports
 
+pytestmark = pytest.mark.gate
+
 PART_BYTES = 100
 LIMITS = Limits(part_bytes=PART_BYTES, backoff_s=0.001, backoff_max_s=0.01, failures_max=1_000_000, attempt_s=20)
 ONCE = replace(LIMITS, attempts_max=1)

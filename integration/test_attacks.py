@@ -18,7 +18,7 @@ from integration.cluster import Reply, running, wait_until
 from integration.iam_cluster import OPERATOR, Caller, IamNodes
 from integration.s3_identities import outcome
 
-pytestmark = pytest.mark.deep
+pytestmark = pytest.mark.gate
 
 ON = {"Status": "Enabled"}
 

@@ -16,6 +16,8 @@ import pytest
 from impl.model import slot_of
 from integration.cluster import BLOBS, Nodes, Reply, blob, running, wait_until
 
+pytestmark = pytest.mark.gate
+
 
 @pytest.fixture(scope="module", params=[(), ("--no-direct-path",)], ids=["direct", "tornado"])
 def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:

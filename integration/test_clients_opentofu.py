@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from integration.bucket_properties import node_with_targets
-from integration.clients import FULL, ROOT, SIZES, keys_of, run
+from integration.clients import ROOT, keys_of, run
 from integration.cluster import running
 from integration.packages import from_conda_forge
 
@@ -14,9 +14,7 @@ PROVIDER = "terraform-provider-aws"
 
 
 @pytest.mark.clients
-@pytest.mark.skipif(
-    SIZES is not FULL, reason="the provider has 1.3 GB, and waits minutes: make clients CLIENT=opentofu"
-)
+@pytest.mark.deep  # the provider has 1.3 GB, and waits minutes
 @pytest.mark.parametrize("job", ["bucket", "iam"])
 def test_no_plan_finds_anything_to_change_after_it_was_applied(job: str, tmp_path: Path) -> None:
     tofu, provider = (

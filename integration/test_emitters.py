@@ -24,6 +24,8 @@ from checker.load import Event, load
 from checker.verify import Options, verify
 from integration.packages import ROOT, need
 
+pytestmark = pytest.mark.gate
+
 DRIVERS = ROOT / "integration/emitters"
 MANIFEST = DRIVERS / "relay.toml"
 SAMPLE = {"text": '"\\\n\0\x1f\u00e9\U0001f600', "none": None, "yes": True, "list": [-1, 2**63 - 1]}

@@ -20,7 +20,6 @@ from typing import Any
 import pytest
 
 from integration.clients import (
-    FULL,
     MIB,
     ROOT,
     SIZES,
@@ -40,8 +39,6 @@ pytestmark = pytest.mark.clients
 
 WRITERS = 4
 EACH = 8
-
-only_large = pytest.mark.skipif(SIZES != FULL, reason="the ordinary run has no time for more: make engines")
 
 
 def engine(job: str, environment: str = "engines", /, **arguments: Any) -> Any:
@@ -196,7 +193,7 @@ def test_deltalake_processes_that_append_through_several_nodes_lose_no_row_and_n
 # -- Lance: columns with versions and indices
 
 
-@only_large
+@pytest.mark.deep
 def test_lance_versions_that_processes_race_for_are_each_one_commit_and_find_what_they_index(
     place: Place, bucket: str
 ) -> None:
@@ -233,7 +230,7 @@ def test_lance_versions_that_processes_race_for_are_each_one_commit_and_find_wha
 # -- Databend: a column store
 
 
-@only_large
+@pytest.mark.deep
 def test_databend_attaches_a_table_that_it_has_never_seen_by_its_objects_alone(place: Place, bucket: str) -> None:
     """Its object names are random, so no node is preferred by most of them."""
     batches, batch, location = SIZES.races, 50_000, f"s3://{bucket}/lake/"

@@ -15,6 +15,8 @@ from impl.errors import PeerError
 from integration.cluster import SECRET, Nodes, running
 from integration.test_disk_lost import back
 
+pytestmark = pytest.mark.gate
+
 HEALTH = "/_/api/v1/healthz"
 
 

@@ -17,7 +17,7 @@ from impl.api.iam.tests.rig import ISSUER, trusting
 from integration.cluster import running
 from integration.iam_cluster import IamNodes
 
-pytestmark = pytest.mark.deep
+pytestmark = pytest.mark.gate
 
 OF_HOLDERS = """
     Get{0}=NoSuchEntity Create{0} Create{0}=EntityAlreadyExists Get{0} List{0}s Update{0}

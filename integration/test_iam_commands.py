@@ -16,7 +16,7 @@ from integration.iam_cluster import Caller, IamNodes
 from integration.s3_identities import outcome
 from integration.test_documents import ROOT
 
-pytestmark = pytest.mark.deep
+pytestmark = pytest.mark.gate
 PAGE = (ROOT / "docs/iam.md").read_text(encoding="utf-8")
 
 

@@ -18,7 +18,7 @@ from integration.cluster import running
 from integration.iam_cluster import Caller, IamNodes
 from integration.s3_identities import outcome
 
-pytestmark = pytest.mark.deep
+pytestmark = pytest.mark.gate
 INVALID = "InvalidIdentityToken"
 
 

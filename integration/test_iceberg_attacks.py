@@ -22,7 +22,7 @@ from impl.api.iceberg.formats.scans import Table
 from integration.iceberg_rig import TABLES, Lake, T, new, setting, story
 from tracegen.systems.amberio.drills.appends import REBASING
 
-pytestmark = pytest.mark.deep
+pytestmark = pytest.mark.gate
 
 FORMATS = "impl.api.iceberg.formats"
 PURGE = "?purgeRequested=true"

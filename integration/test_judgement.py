@@ -138,6 +138,7 @@ def test_the_report_is_one_file_that_fetches_nothing(which: str, request: pytest
 # -- refused -----------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.gate
 def test_a_broken_server_is_refused_with_the_event_and_what_is_false(refused: CommandResult) -> None:
     assert (refused.exit_code, refused.verdict["status"]) == (1, "refused")
     first = refused.verdict["refused"][0]
@@ -149,6 +150,7 @@ def test_a_broken_server_is_refused_with_the_event_and_what_is_false(refused: Co
     assert refused.errors == ""
 
 
+@pytest.mark.gate
 def test_the_junit_file_of_a_broken_server_has_the_explanation(refused: CommandResult) -> None:
     assert refused.suite.get("failures") in ("1", "2", "3")
     [failure] = refused.suite.findall("testcase[@name='replay']/failure")

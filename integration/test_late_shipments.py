@@ -17,6 +17,8 @@ from tracegen.places import RunPlaces
 from tracegen.scenario import ClusterShape, Scenario, Workload
 from tracegen.systems.amberio.watch import register
 
+pytestmark = pytest.mark.gate
+
 KEYS = ("a", "b", "c", "d", "e", "f")
 
 

@@ -19,7 +19,7 @@ from integration.registries import redis_server
 
 ROOM = 10**6
 Story = Callable[[Log], Awaitable[None]]
-every_backend = pytest.mark.parametrize("backend", ["file", "server", pytest.param("redis", marks=pytest.mark.deep)])
+every_backend = pytest.mark.parametrize("backend", ["file", "server", pytest.param("redis", marks=pytest.mark.gate)])
 
 
 @contextlib.asynccontextmanager
@@ -199,7 +199,7 @@ def test_strangers_get_no_proof_to_guess_the_secret_by_and_cannot_crowd_out_a_no
     asyncio.run(story())
 
 
-@pytest.mark.deep
+@pytest.mark.gate
 def test_a_redis_that_could_lose_entries_is_refused(tmp_path: Path) -> None:
     async def story(url: str) -> None:
         log = RedisLog(url, "", "test", 30)

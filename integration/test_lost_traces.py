@@ -20,6 +20,8 @@ from tracegen.places import RunPlaces
 from tracegen.systems.amberio.watch import register
 from tracegen.systems.amberio.watch.findings import look
 
+pytestmark = pytest.mark.gate
+
 SCENARIO = """
 name = "lost"
 group = "test"

@@ -96,7 +96,9 @@ FIRST: Final = ("accept-below-promise", "reuse-generation", "cache-not-updated")
 @pytest.mark.parametrize(
     ("machine", "mutant"),
     [
-        pytest.param(machine, name, id=f"{machine[1]}-{name}", marks=() if name in FIRST else pytest.mark.deep)
+        pytest.param(
+            machine, name, id=f"{machine[1]}-{name}", marks=pytest.mark.gate if name in FIRST else pytest.mark.deep
+        )
         for machine, name in WALKS
     ],
 )

@@ -15,6 +15,8 @@ from impl.storage.tests.old import make_old, old_registers, old_rows
 from integration.cluster import Nodes, running
 from tracegen.backend.sim.vfs import SimDisk
 
+pytestmark = pytest.mark.gate
+
 COLUMNS_OF_FORMAT_1 = [
     "path",
     "slot",

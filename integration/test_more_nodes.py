@@ -7,6 +7,8 @@ import pytest
 from impl.model import RECENT_WRITES_MAX
 from integration.cluster import Nodes, running
 
+pytestmark = pytest.mark.gate
+
 PATHS = tuple(f"p{number}" for number in range(8))
 
 

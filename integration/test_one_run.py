@@ -19,6 +19,8 @@ from checker.verify import Options, verify
 from integration.judging import MANIFEST, run_of_simulator
 from tracegen.systems.amberio.convergence import Held
 
+pytestmark = pytest.mark.gate
+
 Line = dict[str, Any]
 JUDGED = str(Path(__file__).parent / "judged.toml")
 TALK = "/talk"

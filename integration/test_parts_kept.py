@@ -11,6 +11,8 @@ import pytest
 
 from integration.cluster import Nodes, blob, read_files, running, wait_until
 
+pytestmark = pytest.mark.gate
+
 LARGE = bytes(range(256)) * 400
 GRACE_S = 3.0
 """No upload may take longer."""

@@ -21,6 +21,8 @@ from cryptography.x509.oid import NameOID
 from integration.cluster import SECRET, Nodes, running
 from tracegen.backend.spawning import free_ports
 
+pytestmark = pytest.mark.gate
+
 CLIENTS_MAX = 20
 
 

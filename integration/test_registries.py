@@ -20,6 +20,8 @@ from impl.protocol.placement import Site
 from integration.registries import PASSWORD, USER, etcd_server, lock_etcd, redis_server
 from integration.test_s3_tls import certificate
 
+pytestmark = pytest.mark.gate
+
 WANTED = Wanted("amberio", tuple(Site(f"n{n}", f"r{n}") for n in (1, 2, 3)), 3, 2, 64)
 OTHER = msgspec.structs.replace(WANTED, min_write_replicas=3)
 STARTERS = 8

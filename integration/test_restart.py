@@ -16,6 +16,8 @@ from impl import metrics
 from impl.tests.schema import SCHEMA, faults
 from integration.cluster import SECRET, WAIT_S, Nodes, Reply, blob, running, wait_until
 
+pytestmark = pytest.mark.gate
+
 NAMES = ("n1", "n2", "n3")
 LARGE = bytes(range(256)) * 40_000
 

@@ -9,6 +9,8 @@ import pytest
 
 from integration.cluster import Nodes, blob, running, wait_until
 
+pytestmark = pytest.mark.gate
+
 BODY = b"the body that was acknowledged"
 TAGGING = b"<Tagging><TagSet><Tag><Key>colour</Key><Value>red</Value></Tag></TagSet></Tagging>"
 ROT = {

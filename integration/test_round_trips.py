@@ -11,6 +11,8 @@ from integration.cluster import Nodes, running, wait_until
 from integration.s3_cluster import S3Nodes
 from integration.wiretap import Wiretap
 
+pytestmark = pytest.mark.gate
+
 
 class Tapped:
     """Three nodes, with a wiretap on each connection from n1 to the others."""

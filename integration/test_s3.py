@@ -375,6 +375,7 @@ def test_native_lists_and_reads_never_show_system_paths(nodes: S3Nodes, s3: Any,
         assert nodes.ask("n1", "GET", f"/_/api/v1/blobs?prefix={quote(spelling)}").json["items"] == []
 
 
+@pytest.mark.gate
 def test_without_keys_everything_is_denied_unless_everybody_is_let_in(tmp_path_factory: pytest.TempPathFactory) -> None:
     closed = cluster(tmp_path_factory.mktemp("closed"), 1, s3={"credentials_file": ""})
     with running(closed):

@@ -10,6 +10,8 @@ import pytest
 from integration.cluster import running
 from integration.s3_cluster import S3Nodes, cluster, refused
 
+pytestmark = pytest.mark.gate
+
 OPTIONS = {"direct": (), "tornado": ("--no-direct-path",)}
 
 

@@ -37,6 +37,8 @@ from integration.s3_cluster import KEYS, S3Nodes
 from integration.s3_fixtures import LARGE
 from tracegen.backend.spawning import free_ports
 
+pytestmark = pytest.mark.gate
+
 CLIENTS_MAX = 40
 CLOSING_TURNS = 6  # of the event loop, in which it takes over a displaced connection, sees its end, and closes it
 LIMITS = {"write_stall_s": 3.0, "idle_s": 10.0, "connections_max": CLIENTS_MAX}

@@ -7,6 +7,8 @@ The stories are written by hand (stories.py). Corrupted copies of them are among
 import json
 from pathlib import Path
 
+import pytest
+
 from checker import tlc
 from checker.verify import Options, verify
 from checker.weaken import Corpus
@@ -17,6 +19,8 @@ from integration.stories import honest_stories
 from integration.tiering_forgeries import tiering_forgeries
 from tracegen.guide.coverage import OF_THE_ARCHIVE, WITH_AN_ARCHIVE, describe
 from tracegen.systems.amberio.watch import events, register
+
+pytestmark = pytest.mark.gate
 
 TIMEOUT_S = 300.0
 

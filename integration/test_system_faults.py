@@ -23,6 +23,8 @@ from tracegen.systems.run import Settings, run_system
 from tracegen.systems.workloads import WORKLOADS, Session
 from tracegen.tests.engine import need_engine
 
+pytestmark = pytest.mark.gate
+
 RELAY = """
 import os, socket, socketserver, sys
 class Relay(socketserver.StreamRequestHandler):

@@ -27,6 +27,8 @@ from integration.moto_server import Moto, running
 from integration.s3_cluster import S3Nodes, cluster
 from integration.test_archive import in_xml
 
+pytestmark = pytest.mark.gate
+
 BUCKET = "photos"
 PREFIX = "cluster/"
 ODD = (

@@ -16,11 +16,12 @@ jobs:
       matrix: {shard: [1, 2, 3, 4, 5, 6, 7, 8]}
     steps:
       - uses: actions/checkout@v4
+        with: {fetch-depth: 0} # a test starts nodes of an earlier commit
       - uses: actions/setup-python@v5
         with: {python-version: "3.11"}
       - uses: mamba-org/setup-micromamba@v2
       - run: >-
-          sudo env "PATH=$PATH" AMBERIO_DOCKER=required
+          sudo env "PATH=$PATH"
           make test-deep SHARD=${{ matrix.shard }}/${{ strategy.job-total }} REPORTS=reports
       - if: always()
         uses: actions/upload-artifact@v4

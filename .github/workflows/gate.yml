@@ -13,6 +13,7 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
+        with: {fetch-depth: 0} # a test starts nodes of an earlier commit
       - uses: actions/setup-python@v5
         with: {python-version: "3.11"}
       - uses: mamba-org/setup-micromamba@v2

@@ -10,6 +10,8 @@ from checker import model
 from checker.cli import app
 from checker.errors import CannotCheck
 
+pytestmark = pytest.mark.gate
+
 COUNTER = """---- MODULE Counter ----
 EXTENDS Integers
 VARIABLE x

@@ -4,12 +4,16 @@ import json
 import subprocess
 from pathlib import Path
 
+import pytest
+
 from checker import manifest as manifests
 from checker import tlc
 from checker.load import load
 from checker.model_command import SPECS
 from checker.pack import Packer
 from checker.trace_data import data_module
+
+pytestmark = pytest.mark.gate
 
 SILENT = ("Parsing file ", "Semantic processing of module ", "****** SANY2")
 TRACE_ENDS = """---- MODULE TraceEnds ----

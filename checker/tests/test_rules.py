@@ -2,10 +2,14 @@
 
 from pathlib import Path
 
+import pytest
+
 from checker.history import clients
 from checker.tests.rules import histories
 from checker.tests.rules.trial import ARGUED, CORRUPTIONS, let_through
 from checker.tests.rules.weakening import weakenings
+
+pytestmark = pytest.mark.gate
 
 
 def test_every_kept_corruption_is_refused(tmp_path: Path) -> None:

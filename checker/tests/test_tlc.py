@@ -11,6 +11,8 @@ import pytest
 from checker import tlc
 from checker.errors import CannotCheck
 
+pytestmark = pytest.mark.gate
+
 Run = Callable[..., tlc.Outcome]
 
 COUNTER = """---- MODULE Counter ----

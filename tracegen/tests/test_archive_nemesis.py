@@ -31,7 +31,7 @@ from tracegen.systems.amberio.archive.s3 import BUCKET, S3Behind
 from tracegen.systems.amberio.process_cluster import ProcessCluster
 from tracegen.tests.stub import STUB
 
-pytestmark = pytest.mark.deep
+pytestmark = pytest.mark.gate
 
 NODES = ("n1", "n2")
 LABEL = Label("text/plain", {"amberio-generation": "1"})

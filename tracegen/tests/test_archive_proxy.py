@@ -21,6 +21,8 @@ from tracegen.backend.spawning import free_ports
 from tracegen.errors import HarnessError
 from tracegen.systems.amberio.archive.s3 import BUCKET, S3Behind, S3Process
 
+pytestmark = pytest.mark.gate
+
 WAIT_S = 60.0
 KEY = "cluster/a/b c"
 

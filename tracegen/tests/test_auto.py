@@ -20,6 +20,8 @@ from tracegen.mutants.auto.trying import Trials, argued
 from tracegen.mutants.catalogue import SOURCES, Change, Mutant
 from tracegen.mutants.start import changed
 
+pytestmark = pytest.mark.gate
+
 SOURCE = """
 async def take(self, count):
     if count > 1 and self.is_open:

@@ -6,6 +6,8 @@ from checker.tlc import locate
 from tracegen.backend.sim.drive import WalkStep, mismatches
 from tracegen.behaviours import PrintedStep, read, walk
 
+pytestmark = pytest.mark.gate
+
 
 @pytest.fixture(scope="module")
 def behaviours(is_small: bool) -> list[list[PrintedStep]]:

@@ -25,6 +25,8 @@ from tracegen.cli import app
 from tracegen.tests.small_s3 import Message, Response, Version, error
 from tracegen.tests.small_s3_server import Server, serving
 
+pytestmark = pytest.mark.gate
+
 ROOT: Final = Path(__file__).parents[2]
 KEYS: Final = {"AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "very-secret"}
 CONSEQUENCES: Final = {

@@ -78,6 +78,7 @@ def tried(seed: int, is_migration: bool, mutant: str | None = None, engine: str 
         pytest.skip(str(error))
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("is_migration", [False, True])
 def test_the_store_starts_with_all_that_it_answered_after_any_crash(is_migration: bool) -> None:
     tested = tried(1, is_migration)
@@ -107,13 +108,12 @@ def test_a_rotten_page_of_any_kind_costs_no_more_than_the_manual_says() -> None:
     assert tested.damages > 20 and tested.size_bytes > 2 << 20
 
 
-QUICK = ("skip-fsync", "rename-before-fsync", "directory-not-synced", "backup-not-synced")
+OF_SYNCS = ("skip-fsync", "rename-before-fsync", "directory-not-synced", "backup-not-synced")
 ONLY_HERE = [name for name in catalogue.names() if catalogue.find(name).caught_by == ("crash",)]
 
 
-@pytest.mark.parametrize(
-    "mutant", [*QUICK, *(pytest.param(name, marks=pytest.mark.sampled(1)) for name in ONLY_HERE if name not in QUICK)]
-)
+@pytest.mark.sampled(2)
+@pytest.mark.parametrize("mutant", sorted({*OF_SYNCS, *ONLY_HERE}))
 def test_a_storage_that_syncs_or_mends_wrongly_is_found_out(mutant: str) -> None:
     if mutant.startswith(("mend-", "damaged-archive-")):
         assert rot.try_seed(1, mutant, is_first_enough=True).faults

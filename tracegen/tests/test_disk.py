@@ -14,6 +14,8 @@ from tracegen.disk.platter import Platter
 from tracegen.disk.power import PoweredDisk
 from tracegen.errors import HarnessError
 
+pytestmark = pytest.mark.gate
+
 
 class Disk:
     """The disk operations of the tests, with and without FUSE."""

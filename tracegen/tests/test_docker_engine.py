@@ -44,7 +44,7 @@ def test_clean_removes_what_dead_harnesses_left_and_nothing_of_living_ones() -> 
     dead, alive = leave_something(DEAD), leave_something(Mark().harness)
     client = connect()
     try:
-        assert runs_there(client) | {dead.run: False, alive.run: True} == runs_there(client)
+        assert runs_there(client).items() >= {(dead.run, False), (alive.run, True)}
         code, text = invoke("clean")
         assert code == 0
         assert f"run {dead.run}: removed 1 containers, 1 networks, 1 volumes" in text

@@ -19,7 +19,7 @@ from tracegen.places import RunPlaces
 from tracegen.scenario import ClusterShape, Scenario, Workload
 from tracegen.tests.engine import need_engine
 
-pytestmark = pytest.mark.containers
+pytestmark = [pytest.mark.containers, pytest.mark.deep]
 
 RUNS = int(os.environ.get("CONTAINER_RUNS", "3"))
 KINDS = (

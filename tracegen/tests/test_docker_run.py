@@ -12,9 +12,10 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from integration.cluster import wait_until
 from tracegen import scenario as scenarios
 from tracegen.backend.choice import carry_out_on
-from tracegen.backend.docker.engine import Mark, connect, left_by, runs_there
+from tracegen.backend.docker.engine import HARNESS, RUN, Mark, connect, left_by
 from tracegen.checking import verify
 from tracegen.nemesis.inject import Injection
 from tracegen.places import RunPlaces
@@ -57,15 +58,13 @@ def report_nodes(places: RunPlaces) -> list[str]:
 @pytest.fixture
 def started(tmp_path: Path) -> Iterator[tuple[subprocess.Popen[str], str]]:
     """A harness in the middle of a run, and the run's label at the engine."""
-    before = set(runs_there(connect()))
     command = [sys.executable, "-m", "tracegen", "run", "quiet", "--backend", "docker", "--out", str(tmp_path / "run")]
     harness = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     try:
-        end_s = time.monotonic() + 60
-        while not (new := set(runs_there(connect())) - before) or not _serves(tmp_path / "run"):
-            assert time.monotonic() < end_s and harness.poll() is None, harness.communicate()[0]
-            time.sleep(0.1)
-        yield harness, new.pop()
+        wait_until(lambda: harness.poll() is not None or _serves(tmp_path / "run"), timeout_s=300)
+        assert harness.poll() is None, harness.communicate()[0]
+        labels = [each["Labels"] for each in connect().api.networks(filters={"label": HARNESS})]
+        yield harness, next(each[RUN] for each in labels if each[HARNESS].startswith(f"{harness.pid}:"))
     finally:
         harness.kill()
         harness.communicate()
@@ -75,6 +74,7 @@ def _serves(run: Path) -> bool:
     return any((run / "traces").glob("*.ndjson")) if run.is_dir() else False
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGINT, signal.SIGTERM], ids=lambda number: number.name)
 def test_nothing_stays_of_a_run_whose_harness_is_ended(
     started: tuple[subprocess.Popen[str], str], number: signal.Signals

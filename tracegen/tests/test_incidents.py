@@ -15,7 +15,7 @@ QUICK: Final = ("node-with-a-failed-disk-is-replaced", "import-is-replaced", "on
 
 
 @pytest.mark.parametrize(
-    "name", [pytest.param(name, marks=() if name in QUICK else pytest.mark.deep) for name in usual_seeds()]
+    "name", [pytest.param(name, marks=() if name in QUICK else pytest.mark.sampled(12)) for name in usual_seeds()]
 )
 def test_the_honest_server_keeps_its_promise(name: str) -> None:
     assert try_seed(name, 1) == try_seed(name, 2) == []

@@ -27,9 +27,8 @@ def test_the_swarm_draws_every_kind_of_change_and_clusters_of_sixteen() -> None:
     assert words >= {"add", "remove", "replace", "dead", "weight", "factor", "pause", "n16"}
 
 
-@pytest.mark.parametrize(
-    "backend", [pytest.param("process", marks=pytest.mark.deep), pytest.param("docker", marks=pytest.mark.containers)]
-)
+@pytest.mark.deep
+@pytest.mark.parametrize("backend", ["process", pytest.param("docker", marks=pytest.mark.containers)])
 def test_real_nodes_are_replaced_beside_partitions(backend: str, tmp_path: Path) -> None:
     if backend == "docker":
         need_engine()

@@ -15,6 +15,8 @@ from tracegen.schedule import PlannedFault, links
 from tracegen.systems.amberio.process_cluster import ProcessCluster
 from tracegen.tests.stub import stub_cluster
 
+pytestmark = pytest.mark.gate
+
 NODES = ("n1", "n2")
 QUICK = {"kill": 0.05, "pause": 0.1, "restart": 0.3, "flap": 1.0, "drop": 0.5}
 

@@ -20,7 +20,7 @@ WITH_CHANGES = (1_000_064, 1_000_085, 1_000_120, 1_002_529, 1_005_053, 3_000_084
 WITH_GLITCHES = (4_000_258, 4_000_305)
 
 
-@pytest.mark.deep
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", SEEDS + WITH_CHANGES + WITH_GLITCHES)
 def test_a_seed_that_once_failed_passes(seed: int, tmp_path: Path) -> None:
     assert try_seed(seed, (), tmp_path).found == ()

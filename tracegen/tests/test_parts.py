@@ -1,9 +1,12 @@
 """Multipart uploads: whatever else is sent, the named parts make up the body."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from tracegen.systems.amberio.workload.parts import cut
+
+pytestmark = pytest.mark.gate
 
 
 @given(st.binary(max_size=200), st.integers(1, 8), st.text(max_size=5))

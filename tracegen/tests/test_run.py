@@ -21,6 +21,8 @@ from tracegen.systems.amberio.process_cluster import ProcessCluster
 from tracegen.systems.amberio.workload import final
 from tracegen.tests.stub import STUB
 
+pytestmark = pytest.mark.gate
+
 SHAPE = ClusterShape(2, 2, 2)
 PAUSE = FaultSpec("pause", at_s=0.2, for_s=0.3, target="n1")
 

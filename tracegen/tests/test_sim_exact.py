@@ -10,6 +10,8 @@ from tracegen.fault_spec import FaultSpec
 from tracegen.places import RunPlaces
 from tracegen.scenario import ClusterShape, Scenario, Workload
 
+pytestmark = pytest.mark.gate
+
 LOAD = Workload(
     clients_per_node=3, think_ms=2, keys=4, retries=0, roam=0.5, deadline_s=0.3, mix={"put": 4, "delete": 1}
 )

@@ -19,6 +19,8 @@ from tracegen.scenario import ClusterShape, Scenario, SizeRange, Workload
 from tracegen.systems.amberio.watch import register
 from tracegen.systems.amberio.watch.findings import look
 
+pytestmark = pytest.mark.gate
+
 LOAD = Workload(
     clients_per_node=2,
     think_ms=15,

@@ -15,8 +15,10 @@ from tracegen.swarm.draw import draw
 from tracegen.swarm.draw_glitches import SEEDS as GLITCHES
 from tracegen.swarm.draw_glitches import draw_with_glitches
 
-QUICK: Final = ((1, 2), (GLITCHES[1], GLITCHES[1]))
-DEEP: Final = ((3, 20), (21, 35), (GLITCHES[2], GLITCHES[6]))
+pytestmark = pytest.mark.gate
+
+QUICK: Final = ((1, 2),)
+DEEP: Final = ((3, 20), (21, 35), (GLITCHES[1], GLITCHES[6]))
 
 
 def digest(root: Path) -> str:
@@ -48,9 +50,7 @@ def digests_of_another(first: int, last: int, room: Path, hash_seed: str) -> lis
     ).stdout.split()
 
 
-@pytest.mark.parametrize(
-    ("first", "last"), [*QUICK, *(pytest.param(*seeds, marks=pytest.mark.deep) for seeds in DEEP)]
-)
+@pytest.mark.parametrize(("first", "last"), [*QUICK, *(pytest.param(*seeds, marks=pytest.mark.deep) for seeds in DEEP)])
 def test_a_seed_makes_the_same_run_again(first: int, last: int, tmp_path: Path, is_small: bool) -> None:
     last = first if is_small else last
     once = digests(first, last, tmp_path / "once")

@@ -19,6 +19,8 @@ from tracegen.errors import HarnessError
 from tracegen.places import RunPlaces
 from tracegen.soak import soaking
 
+pytestmark = pytest.mark.gate
+
 RUN_S: Final = 10.0
 MINUTES: Final = "0.5"
 """Time for three runs."""

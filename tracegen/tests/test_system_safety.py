@@ -18,6 +18,8 @@ from tracegen.tests.small_s3 import Response
 from tracegen.tests.small_s3_server import serving
 from tracegen.tests.test_systems import IMPORTS, tracegen
 
+pytestmark = pytest.mark.gate
+
 
 @pytest.fixture(autouse=True)
 def beside_the_toy_server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

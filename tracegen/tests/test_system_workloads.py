@@ -17,6 +17,8 @@ from tracegen.systems.plugin import Call, Client, Node, Refused, System
 from tracegen.systems.run import Settings, SystemVerdict, run_system
 from tracegen.systems.workloads import WORKLOADS
 
+pytestmark = pytest.mark.gate
+
 CALLS = 300
 
 

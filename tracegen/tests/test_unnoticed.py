@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+import pytest
+
 from tracegen.backend.sim.session import simulate
 from tracegen.history import Operation
 from tracegen.nemesis.inject import Injection
@@ -9,6 +11,8 @@ from tracegen.places import RunPlaces
 from tracegen.swarm.hunt import hunt
 from tracegen.swarm.patience import EVERY, hanging
 from tracegen.unnoticed import noticed
+
+pytestmark = pytest.mark.gate
 
 SECOND_US = 1_000_000
 

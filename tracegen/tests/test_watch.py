@@ -18,6 +18,8 @@ from tracegen.places import RunPlaces
 from tracegen.systems.amberio.watch import events, register
 from tracegen.tests.corruption import ComposedRun, Line, can_be_ordered, corrupted, stories
 
+pytestmark = pytest.mark.gate
+
 NODES = ("n1", "n2", "n3")
 STORIES = 160
 REFUSED_AT_LEAST = 60

@@ -9,6 +9,8 @@ from ci.fuzz.engine import by_chance, by_coverage, has_atheris
 from ci.fuzz.targets import TARGETS, Target
 from impl.errors import DiskFull, InvalidArgument
 
+pytestmark = pytest.mark.gate
+
 INPUTS = 3000
 SLOW = ("select", "storage")
 EACH = [pytest.param(each, id=each.name, marks=pytest.mark.deep if each.name in SLOW else ()) for each in TARGETS]
@@ -53,6 +55,7 @@ def test_a_refusal_is_no_crash_but_a_fault_of_ours_is() -> None:
     assert by_chance(Target("planted", fail, (b"",)), (b"",), 10, seed=1).crash is not None
 
 
+@pytest.mark.deep
 @pytest.mark.skipif(not has_atheris(), reason="atheris is not installed; `make fuzz` does")
 def test_guided_by_coverage_the_same_targets_are_fed() -> None:
     fed = by_coverage("query", TARGETS[4].seeds, 500, seed=1)

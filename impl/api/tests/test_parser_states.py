@@ -83,6 +83,7 @@ def run(story: Callable[[Rig], Awaitable[None]]) -> None:
     asyncio.run(serve())
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("state", ENDLESS)
 def test_a_state_of_the_parser_that_gets_bytes_without_end_ends_the_connection(state: str) -> None:
     begin, more = ENDLESS[state]

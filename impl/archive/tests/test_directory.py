@@ -129,6 +129,7 @@ def states(steps: int) -> dict[str, bytes | None]:
     return found
 
 
+@pytest.mark.gate
 def test_a_crash_at_any_call_leaves_objects_whole_and_nothing_else() -> None:
     crashes = 0
     for calls in range(1000):

@@ -179,6 +179,7 @@ def hashed_with_the_cluster(sites: Sequence[Site], factor: int, total_slots: int
     return tuple(tuple(name.split("/")[1] for name in replicas) for replicas in place(salted, factor, total_slots))
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     "wrong",
     [

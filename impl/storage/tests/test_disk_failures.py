@@ -269,6 +269,7 @@ def _mount(directory: Path, options: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, capture_output=True, text=True, check=False)
 
 
+@pytest.mark.gate
 def test_a_file_system_without_room_is_a_full_disk_too(small_disk: Path) -> None:
     async def story() -> None:
         async with opened(small_disk) as store:
@@ -282,6 +283,7 @@ def test_a_file_system_without_room_is_a_full_disk_too(small_disk: Path) -> None
     asyncio.run(story())
 
 
+@pytest.mark.gate
 def test_a_full_disk_takes_what_a_retry_needs(small_disk: Path) -> None:
     """Another coordinator finds the head with the write id by a promise, and has it accepted again as it is."""
 

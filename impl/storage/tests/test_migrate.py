@@ -133,6 +133,7 @@ def test_whatever_an_old_database_held_is_what_the_new_one_holds(
     shutil.rmtree(directory)
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("trouble", ["kill", "power cut"])
 def test_a_crash_at_any_write_leaves_the_old_format_or_the_new_one_and_a_start_finishes(
     tmp_path: Path, trouble: Trouble

@@ -180,7 +180,7 @@ def test_any_scsi_command_ends_with_a_status(fields: list[int], size_bytes: int)
     asyncio.run(check())
 
 
-@pytest.mark.deep
+@pytest.mark.gate
 @pytest.mark.parametrize("function", [4, 5, 6, 7])
 def test_a_host_that_was_shut_out_cannot_abort_the_commands_of_others(function: int) -> None:
     async def check() -> None:
@@ -193,7 +193,7 @@ def test_a_host_that_was_shut_out_cannot_abort_the_commands_of_others(function: 
     asyncio.run(check())
 
 
-@pytest.mark.deep
+@pytest.mark.gate
 def test_a_stranger_cannot_pile_up_answers_of_nvme_discovery() -> None:
     """Each command of 72 bytes asks for a MiB."""
     connections = list[Connection]()

@@ -242,7 +242,7 @@ def test_every_action_needs_the_permission_of_its_own_name() -> None:
     asyncio.run(story())
 
 
-@pytest.mark.deep
+@pytest.mark.gate
 @pytest.mark.parametrize("kind", [*GRANTING, *NARROWED])
 def test_a_single_action_in_any_shape_of_statement_yields_more_only_if_that_is_its_purpose(kind: str) -> None:
     async def story() -> None:
@@ -259,7 +259,7 @@ def test_a_single_action_in_any_shape_of_statement_yields_more_only_if_that_is_i
     asyncio.run(story())
 
 
-@pytest.mark.deep
+@pytest.mark.gate
 @pytest.mark.parametrize("kind", GRANTING)
 def test_all_other_actions_together_yield_nothing(kind: str) -> None:
     assert (
@@ -273,7 +273,7 @@ def test_a_narrowed_credential_stays_narrow_even_with_all_of_iam_and_sts(kind: s
     assert escalation(kind, [allow(["iam:*", "sts:*"])], 1 if is_small else 2) == ()
 
 
-@pytest.mark.deep
+@pytest.mark.gate
 @pytest.mark.parametrize("requires_boundary", [True, False])
 def test_an_administrator_who_must_pass_on_its_boundary_stays_within_it(requires_boundary: bool) -> None:
     """IAM User Guide, "Delegating responsibility to others using permissions boundaries"."""
