@@ -3,14 +3,13 @@
 ARG BASE_IMAGE
 FROM ${BASE_IMAGE}
 USER root
-RUN command -v iptables-restore > /dev/null && ls /usr/lib/*/faketime/libfaketime.so.1 > /dev/null 2>&1 \
-    || { apt-get update && apt-get install -y --no-install-recommends iptables libfaketime \
-         && rm -rf /var/lib/apt/lists/*; }
-COPY packages /opt/rig/packages
-# Importing compiles only the modules that S3 needs, a small part of moto.
-RUN ln -s /usr/lib/*/faketime/libfaketimeMT.so.1 /opt/rig/libfaketime.so \
-    && PYTHONDONTWRITEBYTECODE= PYTHONPATH=/opt/rig/packages:$PYTHONPATH \
-       python3 -c 'import moto.moto_server.werkzeug_app, moto.s3.urls'
 HEALTHCHECK NONE
 ENTRYPOINT ["python3"]
-CMD ["--version"]
+COPY packages /opt/rig/packages
+# Importing compiles only the modules that S3 needs, a small part of moto.
+RUN command -v iptables-restore > /dev/null && ls /usr/lib/*/faketime/libfaketime.so.1 > /dev/null 2>&1 \
+    || { apt-get update && apt-get install -y --no-install-recommends iptables libfaketime \
+         && rm -rf /var/lib/apt/lists/*; } \
+    && ln -s /usr/lib/*/faketime/libfaketimeMT.so.1 /opt/rig/libfaketime.so \
+    && PYTHONDONTWRITEBYTECODE= PYTHONPATH=/opt/rig/packages:$PYTHONPATH \
+       python3 -c 'import moto.moto_server.werkzeug_app, moto.s3.urls'

@@ -27,7 +27,7 @@ from checker.progress import Notify, Progress
 from checker.resources import package_directory
 from checker.terminal import echo
 from tracegen.backend.docker import requirements
-from tracegen.backend.docker.engine import IMAGE, connect, understood
+from tracegen.backend.docker.engine import connect, understood
 from tracegen.errors import HarnessError
 
 if TYPE_CHECKING:
@@ -109,7 +109,7 @@ def _built(client: "DockerClient", recipe: _Recipe, notify: Notify) -> str:
         with understood():
             for line in client.api.build(
                 fileobj=context, custom_context=True, tag=tag, buildargs={"BASE_IMAGE": recipe.base},
-                network_mode=network, labels={IMAGE: recipe.name}, rm=True, forcerm=True, decode=True, timeout=BUILD_S,
+                network_mode=network, rm=True, forcerm=True, decode=True, timeout=BUILD_S,
             ):  # fmt: skip
                 if "error" in line:
                     raise HarnessError(f"the image {recipe.name} cannot be built: {str(line['error']).strip()}")
