@@ -6,6 +6,7 @@ a trace so that it must be refused. This module reads and validates it. Nothing 
 """
 
 import dataclasses
+import inspect
 import tomllib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -382,7 +383,11 @@ def _beside(main: Manifest, others: Sequence[Manifest]) -> Manifest:
 
 def json_schema() -> dict[str, Any]:
     """The format of a manifest, for editors."""
-    return msgspec.json.schema(_File)
+    schema = msgspec.json.schema(_File)
+    for definition in schema["$defs"].values():
+        if "description" in definition:  # a docstring, which keeps its indentation before Python 3.13
+            definition["description"] = inspect.cleandoc(definition["description"])
+    return schema
 
 
 def _raise_any(path: Path, faults: Iterable[str]) -> None:

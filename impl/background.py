@@ -88,7 +88,8 @@ class BackgroundTask:
                 raise
             self.errors += 1
             log.error("a look went wrong", task=self.name, error=repr(error))
-            context = {"message": f"the task {self.name} went wrong", "exception": error, "task": self._task}
+            # Without "task": since Python 3.12, the loop would enter that task's context, which fails from inside it.
+            context = {"message": f"the task {self.name} went wrong", "exception": error}
             asyncio.get_running_loop().call_exception_handler(context)
         else:
             return True
