@@ -128,7 +128,7 @@ def test_a_configuration_in_a_document_can_be_read(document: Path) -> None:
         tree = read_yaml(block) if language == "yaml" else {}
         assert isinstance(tree, dict)
         rest = {} if "initial_cluster" in tree else {"initial_cluster": {"nodes": [NODE]}, "tls": TLS}
-        if "keys" not in tree:  # the file of access keys
+        if not tree.keys() & {"keys", "jobs", "include"}:  # access keys, a GitHub workflow, a GitLab pipeline
             settings_of({"auth": {"cluster_secret": "${SECRET}"}} | rest | tree, environment, document.name)
             schema.validate(tree)
 

@@ -294,6 +294,7 @@ DAMAGES: Final = [
 ]
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     "damage",
     [*DAMAGES[:3], *(pytest.param(damage, marks=pytest.mark.deep) for damage in DAMAGES[3:])],
@@ -319,6 +320,7 @@ def cannot_check(result: CommandResult, wanted: str) -> None:
     assert result.suite.get("failures") == "0" and result.suite.get("errors") == "3"
 
 
+@pytest.mark.gate
 def test_the_last_line_that_a_killed_process_left_half_written_is_left_out_and_reported(
     honest: Path, tmp_path: Path
 ) -> None:

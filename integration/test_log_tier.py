@@ -15,6 +15,8 @@ from integration.cluster import running, wait_until
 from integration.logged import Logged, contents, seq_of
 from integration.s3_cluster import refused
 
+pytestmark = pytest.mark.gate
+
 LARGE = random.Random(1).randbytes(5 * 2**20 + 17)
 
 

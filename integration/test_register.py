@@ -8,6 +8,8 @@ import pytest
 from impl.model import slot_of
 from integration.cluster import Nodes, Reply, running
 
+pytestmark = pytest.mark.gate
+
 NODES = ("n1", "n2", "n3")
 
 

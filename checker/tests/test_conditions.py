@@ -2,12 +2,15 @@
 
 import json
 
+import pytest
 from typer.testing import CliRunner
 
 from checker.cli import app
 from checker.conditions_command import ScenarioRow, by_scenario
 from checker.run_file import RunFile
 from checker.tests.conftest import LockRun
+
+pytestmark = pytest.mark.gate
 
 LOOSE = "/\\ held <=> holder = n"
 SPLIT = "/\\ held => holder = n"

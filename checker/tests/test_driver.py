@@ -10,6 +10,8 @@ from checker.tests.relay_logs import RELAY, UNSPLIT, Line, line, write_log, writ
 from checker.verdict import Conjunct, Refusal, Verdict
 from checker.verify import Options, verify
 
+pytestmark = pytest.mark.gate
+
 BOOT = [line("a", "Boot"), line("b", "Boot"), line("c", "Boot")]
 
 

@@ -18,6 +18,8 @@ from tracegen.systems.faults import KINDS
 from tracegen.systems.loading import load
 from tracegen.systems.workloads import WORKLOADS
 
+pytestmark = pytest.mark.gate
+
 ROOT = Path(__file__).parents[2]
 TOY_TOML = (TOY / "system.toml").read_text()
 IMPORTS = "from tracegen.systems.plugin import *\nfrom tracegen.systems.toy.system import *\n"
