@@ -272,6 +272,8 @@ class ProcessCluster:
     async def _end(self, one: _Node) -> str | None:
         """Stop a node. Returns what went wrong, if anything."""
         assert one.process is not None
+        if one.is_gone:  # since `stop` looked
+            return self._death(one)
         one.send(signal.SIGCONT)  # a paused node does not react to SIGTERM
         one.end(signal.SIGTERM)
         try:
