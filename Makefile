@@ -49,7 +49,7 @@ fuzz: atheris  ## feed each parser of untrusted input a million inputs, guided b
 	nice -n 15 $(BIN)/python -m ci.fuzz
 
 model: .venv/.ready  ## check every bounded model, the long ones too, and refute every broken twin (an hour or more)
-	$(BIN)/pytest --numprocesses $(JOBS) -vv integration/test_specs.py
+	$(BIN)/pytest --numprocesses $(JOBS) -vv spec/tests
 
 mutants: .venv/.ready  ## show that the checker catches every deliberate bug, and never the honest node
 	$(BIN)/tracegen mutants --seeds 1..50

@@ -17,7 +17,7 @@ from integration.cluster import SECRET, running, wait_until
 from integration.test_bad_input import fill, small_disk  # noqa: F401
 from integration.test_rolling_restart import Client, LoadBalancer, repeating
 
-pytestmark = pytest.mark.deep
+pytestmark = pytest.mark.gate
 
 OPEN = {"native": {"anonymous": True}, "archive": {}}
 
@@ -35,10 +35,12 @@ def nodes(cluster: Administered) -> Administered:
     return cluster
 
 
+@pytest.mark.deep
 def test_an_open_native_api_does_not_open_the_admin_api(nodes: Administered) -> None:
     assert nodes.ask("n1", "GET", "/_admin/v1/cluster").status == 403
 
 
+@pytest.mark.deep
 def test_acknowledged_changes_and_their_audit_events_survive_a_kill_of_all_nodes(nodes: Administered) -> None:
     nodes.request("PUT /durable")
     acknowledged, numbers = [0], itertools.count(1)
@@ -57,6 +59,7 @@ def test_acknowledged_changes_and_their_audit_events_survive_a_kill_of_all_nodes
     assert recorded >= {f"bytes_max={most}" for most in acknowledged[1:]}
 
 
+@pytest.mark.deep
 def test_commands_name_a_dead_node_which_later_learns_what_it_missed(nodes: Administered, tmp_path: Path) -> None:
     nodes.kill("n3")
     nodes.wait_for("degraded")
@@ -73,6 +76,7 @@ def test_commands_name_a_dead_node_which_later_learns_what_it_missed(nodes: Admi
     nodes.json("limits", "remove", "AKIABOB")
 
 
+@pytest.mark.deep
 def test_a_node_that_hears_no_other_still_reports_and_audits_but_changes_nothing(nodes: Administered) -> None:
     for node in ("n2", "n3"):
         os.kill(nodes.pid(node), signal.SIGSTOP)
@@ -88,6 +92,7 @@ def test_a_node_that_hears_no_other_still_reports_and_audits_but_changes_nothing
     assert "alice" not in nodes.json("limits", "list")
 
 
+@pytest.mark.deep
 def test_a_cluster_is_verified_under_load_and_a_forged_event_is_refused(nodes: Administered, tmp_path: Path) -> None:
     for body in (b"1", b"2"):
         nodes.put("n1", "forged", body)
@@ -112,6 +117,7 @@ def test_a_cluster_is_verified_under_load_and_a_forged_event_is_refused(nodes: A
     assert refused.code == 1 and [each["key"] for each in refused.json["refused"]] == ["forged"]
 
 
+@pytest.mark.deep
 def test_a_rolling_restart_under_load_fails_no_request(tmp_path: Path) -> None:
     nodes = Administered(tmp_path, 3, more=OPEN, limits={"lame_duck_s": 3})
     with running(nodes):
@@ -150,6 +156,7 @@ def test_a_node_comes_back_from_an_intact_backup_only(tmp_path: Path) -> None:
         assert nodes.get("n1", "kept").body == body
 
 
+@pytest.mark.deep
 def test_a_configuration_moves_to_a_new_cluster_with_the_same_master_key(nodes: Administered, tmp_path: Path) -> None:
     user, backup = nodes.user("mover", ["admin:Get*"], ["*"]), tmp_path / "backup.json"
     nodes.json("backup", "config", backup)
@@ -164,6 +171,7 @@ def test_a_configuration_moves_to_a_new_cluster_with_the_same_master_key(nodes: 
         assert new.amberio("nodes", "list", **user).code == 0
 
 
+@pytest.mark.deep
 def test_on_a_full_disk_changes_go_on_and_are_audited_later(small_disk: Path, tmp_path: Path) -> None:  # noqa: F811
     nodes = Administered(tmp_path, 1, more={"audit": {"directory": str(small_disk)}})
     with running(nodes):

@@ -15,7 +15,7 @@ import pytest
 from impl.model import slot_of
 from integration.cluster import Nodes, Reply, blob, running, wait_until
 
-pytestmark = pytest.mark.deep
+pytestmark = pytest.mark.gate
 
 LARGE = bytes(range(256)) * 400
 CONVERGED_S = 60.0
@@ -85,6 +85,7 @@ def change_without(nodes: Nodes, away: str, prefix: str, count: int) -> list[str
     return paths
 
 
+@pytest.mark.deep
 def test_a_node_that_was_away_catches_up_with_heads_versions_tombstones_and_parts(nodes: HealingNodes) -> None:
     for away in ("n3", "n1"):
         paths = change_without(nodes, away, f"without-{away}", 40)
@@ -106,6 +107,7 @@ def healed(nodes: Nodes, node: str) -> dict[str, float]:
     return {name: float(value) for name, value in re.findall(r"^amberio_healing_(\w+)_total (\S+)", text, re.MULTILINE)}
 
 
+@pytest.mark.deep
 def test_a_node_that_was_away_catches_up_with_uploads_that_are_not_complete(nodes: HealingNodes) -> None:
     """The bytes of an uploaded part are in the slot of the object, not in that of the part's register."""
     assert nodes.ask("n1", "PUT", "/uploads").status == 200
@@ -141,6 +143,7 @@ def test_repair_says_what_is_behind_and_then_mends_it(apart: HealingNodes) -> No
     assert [apart.record("n2", path) for path in paths] == [apart.record("n1", path) for path in paths]
 
 
+@pytest.mark.deep
 def test_a_replica_that_is_ahead_takes_nothing_from_one_that_is_behind(apart: HealingNodes) -> None:
     (path, *_) = change_without(apart, "n3", "ahead", 1)
     apart.start("n3")
@@ -149,6 +152,7 @@ def test_a_replica_that_is_ahead_takes_nothing_from_one_that_is_behind(apart: He
     assert apart.record("n1", path) == before
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("options", "reason"),
     [
@@ -189,6 +193,7 @@ def wait_until_forgotten(nodes: Nodes, paths: list[str]) -> None:
     wait_until(lambda: not any(rows(nodes, node, paths) for node in nodes.names))
 
 
+@pytest.mark.deep
 def test_what_is_deleted_everywhere_is_forgotten_and_may_be_written_anew(forgetting: HealingNodes) -> None:
     paths = [f"gone/{number}" for number in range(8)]
     for path in paths:
@@ -207,6 +212,7 @@ def test_what_is_deleted_everywhere_is_forgotten_and_may_be_written_anew(forgett
     assert float(re.findall(r"^amberio_tombstones_collected_total (\S+)", metrics, re.MULTILINE)[0]) >= len(paths)
 
 
+@pytest.mark.deep
 def test_a_node_that_was_away_keeps_the_others_from_forgetting_and_brings_nothing_back(
     forgetting: HealingNodes,
 ) -> None:

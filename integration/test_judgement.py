@@ -147,7 +147,7 @@ def test_a_broken_server_is_refused_with_the_event_and_what_is_false(refused: Co
     assert [conjunct["text"] for conjunct in first["conjuncts"] if conjunct["holds"] is False]
     assert first["causes"] and first["state"]
     assert first["text"] in refused.output and "REFUSED" in refused.output
-    assert refused.errors == ""
+    assert all(line.startswith("verify: ") for line in refused.errors.splitlines()), "nothing but progress"
 
 
 @pytest.mark.gate

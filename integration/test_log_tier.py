@@ -184,7 +184,6 @@ def test_a_node_that_lost_its_disk_has_all_that_was_acknowledged_shipped_or_not(
         assert node.status()["hwm"] == released
 
 
-@pytest.mark.deep
 def test_after_a_lost_log_nothing_is_served_until_it_is_reseeded_and_no_id_is_used_again(tmp_path: Path) -> None:
     with running(node := Logged(tmp_path, 1, settings={"low_water_mark": "manual"})):
         s3 = node.client()

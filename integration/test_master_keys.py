@@ -23,7 +23,7 @@ from integration.packages import from_conda_forge
 from integration.s3_cluster import refused
 from tracegen.backend.spawning import free_ports
 
-pytestmark = pytest.mark.deep
+pytestmark = pytest.mark.gate
 
 OLD, NEW = "the old master key", "the new master key"
 ROOT_KEY = '{"keys": [{"access_key_id": "AKIAROOT", "secret": "AKIAROOT-secret", "root": true}]}'
@@ -63,6 +63,7 @@ def at(key: str) -> dict[str, str]:
     return {"Bucket": "secrets", "Key": key}
 
 
+@pytest.mark.deep
 def test_after_a_rotation_beside_writes_and_a_kill_nothing_needs_the_old_key(tmp_path: Path) -> None:
     nodes = OperatedNodes(tmp_path, 3, more=with_keys(OLD, NEW))
     with running(nodes):
@@ -135,6 +136,7 @@ def test_a_wrong_key_is_noticed_at_the_start_and_a_lost_one_can_be_abandoned(tmp
         assert read(s3, at("old"), "sse-s3") == b"old"
 
 
+@pytest.mark.deep
 def test_the_archive_and_the_keys_are_enough_to_read_restore_and_import(tmp_path: Path) -> None:
     (tmp_path / "archive").mkdir()
     archive = {"archive": {"archive_type": "directory", "directory": {"path": str(tmp_path / "archive")}}}
@@ -178,6 +180,7 @@ def vault(tmp_path: Path) -> Iterator[str]:
             server.kill()
 
 
+@pytest.mark.deep
 def test_vault_wraps_data_keys_and_its_revocations_count_at_once(vault: str, tmp_path: Path) -> None:
     def ask(target: str, **fields: object) -> Any:
         answer = urllib3.request(

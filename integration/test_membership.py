@@ -13,7 +13,7 @@ from integration.changing import Changing, under_load
 from integration.cluster import running, wait_until
 from integration.test_disk_lost import accepted
 
-pytestmark = pytest.mark.deep
+pytestmark = pytest.mark.gate
 
 BEFORE_MEMBERSHIP = "edebbee"
 """A commit whose clusters could not change."""
@@ -30,6 +30,7 @@ def assert_all_there(nodes: Changing, at: str) -> None:
     wait_until(lambda: nodes.amberio("durability", at=at).code == 0)
 
 
+@pytest.mark.deep
 def test_all_nodes_are_replaced_under_load_and_no_request_fails(tmp_path: Path) -> None:
     with running(Changing(tmp_path, 3, replication={"total_slots": 32}, limits={"request_s": 14})) as nodes:
         fill(nodes)
@@ -124,6 +125,7 @@ def earlier_version(tmp_path: Path) -> dict[str, str]:
     return {"PYTHONPATH": str(tmp_path), "PYTHONSAFEPATH": "1"}
 
 
+@pytest.mark.deep
 def test_a_node_is_replaced_in_a_cluster_of_an_earlier_version(earlier_version: dict[str, str], tmp_path: Path) -> None:
     with running(Changing(tmp_path, 3, environment=earlier_version, replication={"total_slots": 32})) as nodes:
         fill(nodes)
@@ -139,6 +141,7 @@ def test_a_node_is_replaced_in_a_cluster_of_an_earlier_version(earlier_version: 
         assert {path: nodes.get("n4", path).body for path in BODIES} == BODIES
 
 
+@pytest.mark.deep
 def test_a_single_node_of_an_earlier_version_grows_into_three_replicas(
     earlier_version: dict[str, str], tmp_path: Path
 ) -> None:
@@ -162,6 +165,7 @@ def test_a_single_node_of_an_earlier_version_grows_into_three_replicas(
         assert nodes.put("n3", "forgotten", b"").json["generation"] == 3, "the slot's floor has moved, too"
 
 
+@pytest.mark.deep
 def test_an_object_that_is_lost_stops_a_move_but_keeps_no_other_from_being_copied(tmp_path: Path) -> None:
     with running(Changing(tmp_path, 3, replication={"total_slots": 4})) as nodes:
         assert nodes.put("n1", "a-lost", bytes(100_000)).status == 201

@@ -120,6 +120,7 @@ def test_only_who_has_a_certificate_of_the_clusters_authority_is_answered_at_the
 ) -> None:
     context = ssl.create_default_context(cafile=str(nodes.files["ca_file"]))
     context.check_hostname = False
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # the default since Python 3.13; it wants key identifiers
     files = {"nobody": None, "stranger": of_an_authority(tmp_path, "other"), "node": nodes.files}[who]
     if files is not None:
         context.load_cert_chain(files["certificate_file"], files["key_file"])

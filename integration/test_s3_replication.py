@@ -14,7 +14,7 @@ from integration.s3_cluster import KEYS, S3Nodes, cluster, refused
 from integration.s3_fixtures import LARGE, unique
 from integration.s3_identities import outcome, policy_of
 
-pytestmark = pytest.mark.deep
+pytestmark = pytest.mark.gate
 
 ON = {"Status": "Enabled"}
 TOMORROW = datetime.now(UTC).replace(microsecond=0) + timedelta(1)
@@ -92,6 +92,7 @@ def test_a_replica_has_the_bytes_metadata_and_lock_of_its_source(sites: Sites, b
     wait_until(lambda: described(sites.there, **named) == described(here, **named))
 
 
+@pytest.mark.deep
 def test_an_upload_in_parts_keeps_its_etag_and_does_not_come_back(sites: Sites, bucket: str) -> None:
     there, named = sites.there, {"Bucket": bucket, "Key": "parts"}
     upload = named | {"UploadId": there.create_multipart_upload(**named)["UploadId"]}
@@ -108,6 +109,7 @@ def test_an_upload_in_parts_keeps_its_etag_and_does_not_come_back(sites: Sites, 
     assert_moved(sites.far.ask("n1", "GET", "/_metrics").body, metrics.REPLICATED_BYTES)
 
 
+@pytest.mark.deep
 def test_only_selected_versions_are_copied_and_no_removal_is(sites: Sites, bucket: str) -> None:
     here, named = sites.here, {"Bucket": bucket, "Key": "k"}
     replicate(here, bucket, bucket, Filter={"Prefix": "k"}, DeleteMarkerReplication={"Status": "Disabled"})
@@ -122,6 +124,7 @@ def test_only_selected_versions_are_copied_and_no_removal_is(sites: Sites, bucke
     assert history(sites.there, bucket) == [("k", first["ETag"]), ("k", last["ETag"])]
 
 
+@pytest.mark.deep
 def test_a_version_that_cannot_be_copied_fails_and_holds_up_no_later_one(sites: Sites, bucket: str) -> None:
     here, named = sites.here, {"Bucket": bucket, "Key": "k"}
     replicate(here, bucket, "without-lock")
@@ -138,6 +141,7 @@ def test_a_version_that_cannot_be_copied_fails_and_holds_up_no_later_one(sites: 
     assert outcome(here.get_bucket_replication, Bucket=bucket) == "ReplicationConfigurationNotFoundError"
 
 
+@pytest.mark.deep
 def test_a_replica_needs_its_right_and_is_applied_once_and_in_order(sites: Sites, bucket: str) -> None:
     def send(actions: list[str], *generations: int) -> list[int]:
         allow = {"Effect": "Allow", "Principal": "*", "Action": actions, "Resource": "/*"}
@@ -150,6 +154,7 @@ def test_a_replica_needs_its_right_and_is_applied_once_and_in_order(sites: Sites
     assert len(history(sites.there, bucket)) == 2
 
 
+@pytest.mark.deep
 def test_a_user_cannot_have_rules_write_where_it_may_not(sites: Sites, bucket: str) -> None:
     account = Caller(sites.far, {"AccessKeyId": "AKIAALICE", "SecretAccessKey": KEYS["AKIAALICE"]})
     allow = {"Effect": "Allow", "Action": ["s3:*ReplicationConfiguration", "s3:PutBucketLogging"], "Resource": "*"}
@@ -165,6 +170,7 @@ def test_a_user_cannot_have_rules_write_where_it_may_not(sites: Sites, bucket: s
     assert [outcome(s3.put_bucket_logging, **logs) for s3 in (limited, trusted)] == ["AccessDenied", "ok"]
 
 
+@pytest.mark.deep
 def test_changes_outlast_a_dead_destination_and_the_node_that_took_them(sites: Sites, bucket: str) -> None:
     sites.far.kill("n1")
     s3 = sites.near.client("n3")

@@ -16,7 +16,7 @@ from integration.cluster import blob, read_files, running, wait_until
 from integration.moto_server import Moto
 from integration.tiered import TieredNodes, body_in_archive, in_archive, tiered, until_shipped
 
-pytestmark = pytest.mark.deep
+pytestmark = pytest.mark.gate
 
 LARGE = bytes(range(256)) * 1000
 

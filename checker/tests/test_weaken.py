@@ -10,7 +10,7 @@ from checker.cli import app
 from checker.tests.conftest import LockRun
 from checker.weakenings import parts, weakened, weakenings
 
-pytestmark = pytest.mark.deep
+pytestmark = pytest.mark.gate
 
 SURVIVOR = "ReplayMake: TRUE instead of Make_by(e) = Param_by(trace)"
 EXPLAINED = """[[survivor]]

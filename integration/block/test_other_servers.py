@@ -37,7 +37,9 @@ SERVERS = {
 """Its package, its command, and whether what is flushed survives `kill -9`."""
 
 
-@pytest.mark.parametrize("name", SERVERS)
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=pytest.mark.deep if name.startswith("s3backer") else ()) for name in SERVERS]
+)
 def test_a_server_is_refused_exactly_if_it_loses_flushed_writes(name: str, tmp_path: Path) -> None:
     package, command, is_durable = SERVERS[name]
     need(package, "nbdkit", "iscsi-ls=libiscsi-bin")

@@ -94,14 +94,14 @@ def test_each_other_durable_engine_does_so_too(engine: str) -> None:
     assert tested.states > 100
 
 
-@pytest.mark.deep
+@pytest.mark.gate
 def test_the_real_files_of_the_log_tier_keep_what_was_committed() -> None:
     tested = tried(1, False, engine=LOG_TIER)
     assert tested.faults == []
     assert tested.states > 100
 
 
-@pytest.mark.deep
+@pytest.mark.gate
 def test_a_rotten_page_of_any_kind_costs_no_more_than_the_manual_says() -> None:
     tested = rot.try_seed(1)
     assert tested.faults == []
