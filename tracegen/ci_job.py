@@ -1,6 +1,6 @@
 """Runs a check as a CI job, for the GitHub action and the GitLab template (docs/gating.md).
 
-    python -m tracegen.ci_job "checker verify runs/ci" REPORTS
+    python -P -m tracegen.ci_job "checker verify runs/ci" REPORTS
 
 However the command ends, the directory REPORTS gets a JUnit file and a summary in Markdown, which is also appended to
 $GITHUB_STEP_SUMMARY. The exit code is the command's, but never 0 without a verdict.

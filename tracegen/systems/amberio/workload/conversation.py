@@ -111,7 +111,10 @@ async def _natively(shared: Shared, one: Connection, other: Connection) -> Async
         found = await _ask(shared, one, "GET", target)
         blob_id = header(found, b"x-amberio-blob-id")
         if (found.body, blob_id) != (body, written.blob_id):
-            yield f"version {written.version} of {path} is {found.body!r} with blob id {blob_id}, not {written.blob_id}"
+            yield (
+                f"version {written.version} of {path} is {found.body!r} with blob id {blob_id}, "
+                f"not {body!r} with {written.blob_id}"
+            )
 
 
 async def _reuse_write_ids(shared: Shared, one: Connection, other: Connection) -> AsyncIterator[str]:
