@@ -27,7 +27,9 @@ def test_no_plan_finds_anything_to_change_after_it_was_applied(job: str, tmp_pat
     nodes = node_with_targets(tmp_path)
     with running(nodes):
         s3 = nodes.client()
-        environment = keys_of(AWS_ENDPOINT_URL=s3.meta.endpoint_url, HOME=str(tmp_path), AWS_MAX_ATTEMPTS="2")
+        # S3 Control is at ACCOUNT.amberio.test. With the node as the proxy, no such name has to be in the DNS.
+        endpoint = {"AWS_ENDPOINT_URL": "http://amberio.test", "HTTP_PROXY": s3.meta.endpoint_url}
+        environment = keys_of(**endpoint, HOME=str(tmp_path), AWS_MAX_ATTEMPTS="2")
         for command, revision in (("apply", 1), ("plan", 1), ("apply", 2), ("plan", 2), ("destroy", 2)):
             option = "-detailed-exitcode" if command == "plan" else "-auto-approve"
             run(tofu, command, option, "-no-color", f"-var=revision={revision}", env=environment, cwd=tmp_path)

@@ -6,6 +6,7 @@ from typing import Any, Final
 import msgspec
 
 from impl.access.policy_conditions import RequestProperties, context
+from impl.api.s3 import policy_parameters
 from impl.api.s3.call import http_time
 from impl.api.s3.object.restores import RestoreRequest
 from impl.api.s3.wire import lock_headers, rule_checks, xml_structs
@@ -87,7 +88,8 @@ def read(fuzzed: bytes) -> None:
 def _headers(lines: list[str]) -> None:
     headers = dict(zip((lock_headers.MODE, lock_headers.UNTIL, lock_headers.HOLD), lines, strict=False))
     Stamp.of(lines[-1])
-    known = context(RequestProperties("", True, 0, headers, {}))
+    properties = RequestProperties(0, None, None, parameters=policy_parameters.of_headers(headers, headers))
+    known = context("s3:PutObject", properties, {}, "")
     lock = lock_headers.requested(headers)
     assert lock_of(lock_headers.of_request(headers)) == lock, "its attribute changes it"
     assert not lock_headers.of_retention(lock) or "s3:object-lock-remaining-retention-days" in known, "policies miss it"

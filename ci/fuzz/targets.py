@@ -15,7 +15,7 @@ from impl.access.auth import Payload, PayloadKind
 from impl.access.iam.account import Account
 from impl.access.iam.records import User
 from impl.access.policy import AccessRequest
-from impl.access.policy_conditions import RequestProperties, context
+from impl.access.policy_conditions import Connection, RequestProperties, context
 from impl.access.tests import policies
 from impl.access.tests.auth_rig import KEY, NOW_S, SECRET, Sent, at_once, joined, presign, sign_in_header, verifier
 from impl.api import conditions
@@ -175,7 +175,9 @@ def _form(fuzzed: bytes) -> None:
     at_once(verify_form(_VERIFIER, form, "bucket", NOW_S))
 
 
-_CONTEXT: Final = context(RequestProperties("192.0.2.1", True, int(NOW_S), {}, {}, "REST-HEADER"))
+_CONTEXT: Final = context(
+    "s3:GetObject", RequestProperties(int(NOW_S) * 1000, None, Connection("192.0.2.1", True)), {}, ""
+)
 
 
 def _policy(fuzzed: bytes) -> None:

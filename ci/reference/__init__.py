@@ -11,7 +11,7 @@ from typing import Final
 
 from checker import manifest
 from checker.results import results_page
-from ci.reference import admin, configuration, dashboards, errors, grafana, iam, metrics, s3, trace
+from ci.reference import admin, condition_keys, configuration, dashboards, errors, grafana, iam, metrics, s3, trace
 
 ROOT: Final = Path(__file__).resolve().parents[2]
 GENERATED: Final[dict[str, Callable[[], str]]] = {
@@ -19,6 +19,7 @@ GENERATED: Final[dict[str, Callable[[], str]]] = {
     "docs/configuration.schema.json": lambda: _schema_file(configuration.json_schema()),
     "docs/manifest.schema.json": lambda: _schema_file(manifest.json_schema()),
     "docs/admin-api.md": admin.document,
+    "docs/condition-keys.md": condition_keys.document,
     "docs/errors.md": errors.document,
     "docs/iam-actions.md": iam.document,
     "docs/metrics.md": metrics.document,

@@ -11,6 +11,8 @@ from impl.access.principal import Principal
 ALL_USERS: Final = "http://acs.amazonaws.com/groups/global/AllUsers"
 AUTHENTICATED_USERS: Final = "http://acs.amazonaws.com/groups/global/AuthenticatedUsers"
 LOG_DELIVERY: Final = "http://acs.amazonaws.com/groups/s3/LogDelivery"
+LOG_SERVICE: Final = "logging.s3.amazonaws.com"
+"""The service principal that delivers access logs, and the only member of the group LOG_DELIVERY."""
 GROUPS: Final = (ALL_USERS, AUTHENTICATED_USERS, LOG_DELIVERY)
 OWNER: Final = ""
 """The grantee that stands for the owner, so that no grant stays behind when a bucket is given to another account."""
@@ -69,6 +71,8 @@ class Acl(msgspec.Struct, frozen=True, omit_defaults=True):
         """Whether it gives a permission to a caller, or to the caller's account."""
         grantees = {grant.grantee for grant in self.grants if grant.permission in (permission, FULL_CONTROL)}
         if not ignores_public and (ALL_USERS in grantees or (principal.account and AUTHENTICATED_USERS in grantees)):
+            return Decision.ALLOW
+        if LOG_DELIVERY in grantees and principal.arn == LOG_SERVICE:
             return Decision.ALLOW
         if principal.account_names.isdisjoint((*grantees, self.writer)):
             return Decision.SILENT

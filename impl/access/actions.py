@@ -18,6 +18,7 @@ _BUCKETS: Final = """
     PutBucketPublicAccessBlock PutBucketRequestPayment PutBucketTagging PutBucketVersioning PutBucketWebsite
     PutEncryptionConfiguration PutIntelligentTieringConfiguration PutInventoryConfiguration PutLifecycleConfiguration
     PutMetricsConfiguration PutReplicationConfiguration
+    ListTagsForResource PutBucketAbac TagResource UntagResource
 """
 _OBJECTS: Final = """
     AbortMultipartUpload BypassGovernanceRetention DeleteObject DeleteObjectTagging DeleteObjectVersion
@@ -45,6 +46,7 @@ _OF_VERSIONS: Final = {
     "s3:DeleteObjectTagging": "s3:DeleteObjectVersionTagging",
     "s3:GetObjectAttributes": "s3:GetObjectVersionAttributes",
 }
+ON_VERSIONS: Final = frozenset(_OF_VERSIONS.values())
 ON_STORED: Final = frozenset(action for pair in _OF_VERSIONS.items() if pair[0] != "s3:DeleteObject" for action in pair)
 """The actions for which the ACL and the tags of the stored object can count."""
 

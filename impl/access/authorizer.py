@@ -9,7 +9,7 @@
 5. The cluster itself, which `admin:` actions are about, belongs to the accounts that have only root keys.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import Final
 
 import msgspec
@@ -17,7 +17,8 @@ import msgspec
 from impl.access.acl import ALL_USERS, BY_BUCKET, BY_OBJECT, FULL_CONTROL, PRIVATE, Acl, Grant
 from impl.access.actions import ON_STORED, OWNERS_ALWAYS
 from impl.access.arns import account_id, canonical_user_id, resource_of
-from impl.access.bucket import Bucket, Tag
+from impl.access.bucket import Bucket
+from impl.access.condition_keys import EXISTING_TAG, is_set_for
 from impl.access.credentials import Identity
 from impl.access.denials import Denied
 from impl.access.errors import AccessDenied, InvalidRequest
@@ -25,7 +26,7 @@ from impl.access.evaluator import Protection, Verdict, evaluate
 from impl.access.policy import AccessRequest, Decision, Policy, or_deny_all, parse
 from impl.access.policy.conditions import VALUE_CHARS_MAX, Condition
 from impl.access.policy.statements import SILENT
-from impl.access.policy_conditions import EXISTING_TAG, REQUESTED_TAG, Context, RequestProperties, context, of_tags
+from impl.access.policy_conditions import Context, RequestProperties, context, of_tags
 from impl.access.principal import Principal
 
 _NOTHING_KNOWN: Final[Context] = {}
@@ -48,14 +49,11 @@ def check_owner(header: str, expected: str | None, owner: str) -> None:
         raise AccessDenied(f"Access Denied: {header} is {expected[:128]}, who is not the owner")
 
 
-def context_of(principal: Principal, owner: str, properties: RequestProperties) -> Context:
-    """The values of all condition keys, for a request about something that belongs to the account `owner`."""
-    owner_id = account_id(owner)
-    return {**context(properties), "aws:resourceaccount": owner_id, "s3:resourceaccount": owner_id, **principal.context}
-
-
-def request_of(principal: Principal, action: str, resource: str, known: Context) -> AccessRequest:
-    """A caller's request for the evaluator."""
+def request_of(
+    principal: Principal, action: str, resource: str, owner: str, properties: RequestProperties
+) -> AccessRequest:
+    """A caller's request for the evaluator, about a resource of the account `owner`."""
+    known = context(action, properties, principal.context, owner)
     return AccessRequest(action, resource, principal.names, known, account_names=principal.account_names)
 
 
@@ -67,7 +65,7 @@ def is_own(principal: Principal, action: str) -> bool:
 def decide(identity: Identity, action: str, resource: str, properties: RequestProperties) -> Verdict:
     """Decide a request about the caller's account or about the cluster, neither of which has a policy of its own."""
     principal = identity.principal
-    request = request_of(principal, action, resource, context_of(principal, identity.owner, properties))
+    request = request_of(principal, action, resource, identity.owner, properties)
     return evaluate(principal, request, Protection(is_own(principal, action)))
 
 
@@ -90,10 +88,11 @@ class Authorizer:
     def __init__(self, identity: Identity, bucket: Bucket, properties: RequestProperties, may_all: bool) -> None:
         self.bucket = bucket
         self.may_all = may_all
+        self._identity = identity
         self._principal = identity.principal
         self._properties = properties
-        self._shared: dict[Condition, bool] = {}
-        self._context: Context | None = None
+        self._by_action: dict[str, tuple[Context, dict[Condition, bool]]] = {}
+        self._waived: tuple[str, ...] = ()
         self._is_own = self._principal.account == bucket.owner != ""
         self._policy: Policy | None = None
         if bucket.documents.policy and not may_all:
@@ -122,11 +121,12 @@ class Authorizer:
             raise InvalidRequest(f"A name has {len(key)} characters; up to {VALUE_CHARS_MAX} are compared")
         if action in OWNERS_ALWAYS and self._is_own and principal.policies is None:
             policy = None
+        shared: dict[Condition, bool] = {}
         if principal.keys or (policy is not None and policy.keys):
-            known = self._known(version_id, if_match, stored)
+            known, shared = self._known(action, version_id, if_match, stored)
         resource, lacks_tags = resource_of(self.bucket.name, key), stored is None and action in ON_STORED
         request = AccessRequest(
-            action, resource, principal.names, known, self._shared, principal.account_names, lacks_tags
+            action, resource, principal.names, known, shared, principal.account_names, lacks_tags, self._waived
         )
         by_acl = SILENT if stored is None and self.bucket.acl is PRIVATE else self._by_acl(action, stored)
         only_denies = policy is not None and self.bucket.blocked.restrict_public_buckets and policy.is_public
@@ -158,16 +158,29 @@ class Authorizer:
         open_to_all = StoredObject(Acl((Grant(ALL_USERS, FULL_CONTROL),), self._principal.account))
         return self.tests(EXISTING_TAG) or bool(self.decide(action, key, version_id, stored=open_to_all))
 
-    def tests(self, prefix: str) -> bool:
+    def tests(self, prefix: str | tuple[str, ...]) -> bool:
         """Whether any policy that applies depends on a condition key with this prefix."""
         keys = self._principal.keys if self._policy is None else self._principal.keys | self._policy.keys
         return bool(keys) and any(key.startswith(prefix) for key in keys)
 
-    def learn_tags(self, tags: Iterable[Tag]) -> None:
-        """From now on, let conditions see that the request sets these tags."""
-        values = {tag.key: tag.value for tag in tags}
-        more = {**of_tags(f"{REQUESTED_TAG}/", values), f"{REQUESTED_TAG}keys": tuple(values)}
-        self._context, self._shared = {**self._known(None, None, None), **more}, {}
+    def add_parameters(self, parameters: Context) -> None:
+        """From now on, let conditions also see these keys, which had to be read from a body or a register."""
+        self._properties, self._by_action = self._properties.with_parameters(parameters), {}
+
+    def waive(self, prefixes: tuple[str, ...]) -> None:
+        """Decide conditions on these keys in the caller's favour. Only for a request that can no longer write."""
+        self._waived = prefixes
+
+    def require_to_see_absence(self, key: str | None) -> None:
+        """Raises AccessDenied unless the client may learn that a key is missing: by a list with the key as prefix."""
+        if not self.may_all:
+            listing = msgspec.structs.replace(self._properties, parameters={} if key is None else {"s3:prefix": key})
+            Authorizer(self._identity, self.bucket, listing, may_all=False).require("s3:ListBucket")
+
+    @property
+    def is_named_by_policy(self) -> bool:
+        """Whether the bucket's policy grants the client something by name."""
+        return self._policy is not None and self._policy.grants_by_name(self._principal.names)
 
     def could(self, *actions: str) -> bool:
         """Whether any of these could be allowed for some object. If not, a request for many need not even be read."""
@@ -176,14 +189,19 @@ class Authorizer:
             return True
         return self._policy is not None and self._policy.could_allow(actions, principal.names | principal.account_names)
 
-    def _known(self, version_id: str | None, if_match: str | None, stored: StoredObject | None) -> Context:
-        if self._context is None:
-            self._context = context_of(self._principal, self.bucket.owner, self._properties)
+    def _known(
+        self, action: str, version_id: str | None, if_match: str | None, stored: StoredObject | None
+    ) -> tuple[Context, dict[Condition, bool]]:
+        """The context for one object, and the outcomes of the conditions that all objects of the request share."""
+        if action not in self._by_action:
+            self._by_action[action] = context(action, self._properties, self._principal.context, self.bucket.owner), {}
+        known, shared = self._by_action[action]
         if version_id is None and if_match is None and stored is None:
-            return self._context
-        own = {"s3:versionid": version_id, "s3:if-match": if_match}
+            return known, shared
         tags = {} if stored is None else of_tags(EXISTING_TAG, stored.tags)
-        return {**self._context, **tags, **{name: value for name, value in own.items() if value is not None}}
+        own = {"s3:versionid": version_id, "s3:if-match": if_match, **tags}
+        applying = {key: value for key, value in own.items() if value is not None and is_set_for(key, action)}
+        return {**known, **applying}, shared
 
     def _by_acl(self, action: str, stored: StoredObject | None) -> Decision:
         bucket = self.bucket

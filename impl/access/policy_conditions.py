@@ -1,7 +1,6 @@
-"""The keys that conditions and variables of policies can name, and where their values in a request come from. Pure.
+"""The request context: the values that the condition keys (`condition_keys.py`) have for one request. Pure.
 
-A negated condition on a key that is never set would always be true. So a policy that names a key of our services which
-we do not know is refused when it is put.
+Every API describes its request as `RequestProperties`, and `context` alone turns these into keys.
 """
 
 import math
@@ -12,106 +11,103 @@ from typing import Final
 
 import msgspec
 
+from impl.access.arns import account_id
+from impl.access.condition_keys import is_set_for
+
 Context = Mapping[str, str | tuple[str, ...]]
-"""A request's values by condition key, in lower case. Keys without a value are absent."""
+"""A request's values by condition key, in lower case. A key without a value is absent, or ()."""
 
-_S3_HEADERS: Final = """
-    if-match if-none-match x-amz-acl x-amz-content-sha256 x-amz-grant-full-control x-amz-grant-read x-amz-grant-read-acp
-    x-amz-grant-write x-amz-grant-write-acp x-amz-metadata-directive x-amz-object-ownership x-amz-bucket-namespace
-    x-amz-server-side-encryption x-amz-server-side-encryption-aws-kms-key-id
-    x-amz-server-side-encryption-customer-algorithm x-amz-storage-class x-amz-website-redirect-location
-"""
-_FROM_HEADERS: Final = {
-    "referer": "aws:referer",
-    "user-agent": "aws:useragent",
-    **{name: f"s3:{name}" for name in _S3_HEADERS.split()},
-    **{f"x-amz-object-lock-{name}": f"s3:object-lock-{name}" for name in ("mode", "retain-until-date", "legal-hold")},
-}
-COPY_SOURCE: Final = "s3:x-amz-copy-source"
-_RETENTION_DAYS: Final = "s3:object-lock-remaining-retention-days"
-EXISTING_TAG: Final = "s3:existingobjecttag/"
-REQUESTED_TAG: Final = "s3:requestobjecttag"
-_FROM_QUERY: Final = {
-    "s3:delimiter": "delimiter",
-    "s3:max-keys": "max-keys",
-    "s3:prefix": "prefix",
-    "s3:versionid": "versionId",
-}
-VARYING: Final = ("s3:if-match", "s3:versionid", EXISTING_TAG)
-"""The keys whose values may differ between the objects of one request."""
-_FROM_CONNECTION: Final = frozenset(
-    {"aws:currenttime", "aws:epochtime", "aws:securetransport", "aws:sourceip", "s3:authtype"}
-)
-KEYS: Final = (
-    frozenset(_FROM_HEADERS.values()) | frozenset(_FROM_QUERY) | _FROM_CONNECTION | {COPY_SOURCE, _RETENTION_DAYS}
-)
-"""The keys that `context` sets."""
-_OF_CALLER_AND_RESOURCE: Final = """
-    aws:federatedprovider aws:multifactorauthpresent aws:principalaccount aws:principalarn aws:principalisawsservice
-    aws:principaltag/ aws:principaltype aws:requesttag/ aws:resourceaccount aws:resourcetag/ aws:sourceidentity
-    aws:tagkeys aws:tokenissuetime aws:userid aws:viaawsservice iam:permissionsboundary iam:policyarn iam:resourcetag/
-    s3:existingobjecttag/ s3:requestobjecttag/ s3:requestobjecttagkeys s3:resourceaccount sts:durationseconds
-    sts:externalid sts:rolesessionname sts:sourceidentity sts:transitivetagkeys aws:username
-"""
-_NEVER_SET: Final = """
-    aws:calledvia aws:multifactorauthage aws:principalorgid aws:sourceaccount aws:sourcearn aws:sourcevpc aws:sourcevpce
-    aws:vpcsourceip iam:awsservicename iam:passedtoservice
-"""
-"""Keys that AWS does not set either without MFA, organisations, VPCs and services that act for a caller."""
-_KNOWN: Final = KEYS.union(_OF_CALLER_AND_RESOURCE.split(), _NEVER_SET.split())
+CREATES_OBJECT: Final = "s3:objectcreationoperation"
 
 
-def is_known(key: str) -> bool:
-    """Whether a policy may name this key. Other services, and the issuers of web identities, define their own."""
-    name, slash, _ = key.partition("/")
-    return name + slash in _KNOWN if key.startswith(("aws:", "s3:", "iam:", "sts:", "iceberg:")) else ":" in key
+class Connection(msgspec.Struct, frozen=True):
+    """Where a request comes from. `tls_version` is a number such as "1.3". None means absent or unknown."""
+
+    source_ip: str | None
+    is_tls: bool
+    tls_version: str | None = None
+    referer: str | None = None
+    user_agent: str | None = None
+
+
+BACKGROUND: Final = Connection(None, is_tls=True)
+"""The connection of the server's own jobs, whose requests cross no network."""
+
+
+class Signature(msgspec.Struct, frozen=True):
+    """How a request was authenticated, in S3's terms. Only presigned URLs and forms have `signed_at_s`."""
+
+    auth_type: str
+    version: str | None
+    content_sha256: str
+    signed_at_s: int | None = None
 
 
 class RequestProperties(msgspec.Struct, frozen=True):
-    """The properties of a request that conditions can test.
+    """The facts about a request that conditions can test. `connection` is None in a simulation.
 
-    Names of headers are in lower case. `auth_type` is S3's, such as REST-HEADER, REST-QUERY-STRING or POST; it is
-    None for anonymous requests. `copy_source` is `bucket/key`, however the header spells it. `more` has
-    the keys that only some operations set.
+    `parameters` are the keys that depend on the operation; they must come only from inputs that it acts on.
     """
 
-    source_ip: str
-    is_tls: bool
-    at_s: int
-    headers: Mapping[str, str]
-    query: Mapping[str, str]
-    auth_type: str | None = None
-    copy_source: str | None = None
-    more: Context | None = None
+    at_ms: int
+    region: str | None
+    connection: Connection | None
+    signature: Signature | None = None
+    parameters: Context = {}
+
+    def with_parameters(self, parameters: Context) -> "RequestProperties":
+        """The same request with these parameters added or replaced."""
+        return msgspec.structs.replace(self, parameters={**self.parameters, **parameters})
 
 
-def context(properties: RequestProperties) -> Context:
-    """The values of the keys that describe the request itself."""
+def context(action: str, properties: RequestProperties, principal: Context, owner: str) -> Context:
+    """The keys that apply to `action`, for a caller with the keys `principal` and a resource of the account `owner`."""
     values: dict[str, str | tuple[str, ...] | None] = {
-        "aws:currenttime": iso_time(properties.at_s),
-        "aws:epochtime": str(properties.at_s),
-        "aws:securetransport": "true" if properties.is_tls else "false",
-        "aws:sourceip": properties.source_ip,
-        "s3:authtype": properties.auth_type,
-        COPY_SOURCE: properties.copy_source,
-        _RETENTION_DAYS: _retention_days(properties),
-        **{_FROM_HEADERS[name]: value for name, value in properties.headers.items() if name in _FROM_HEADERS},
-        **{key: properties.query.get(name) for key, name in _FROM_QUERY.items()},
-        **(properties.more or {}),
+        "aws:currenttime": iso_time(properties.at_ms // 1000),
+        "aws:epochtime": str(properties.at_ms // 1000),
+        "aws:requestedregion": properties.region,
+        "aws:resourceaccount": account_id(owner),
+        "aws:viaawsservice": "true" if properties.connection is BACKGROUND else "false",
+        "s3:resourceaccount": account_id(owner),
+        CREATES_OBJECT: "true",
+        **properties.parameters,
+        "s3:object-lock-remaining-retention-days": _retention_days(properties),
     }
-    return {key: value for key, value in values.items() if value is not None}
+    if (connection := properties.connection) is not None:
+        values |= {
+            "aws:referer": connection.referer,
+            "aws:securetransport": "true" if connection.is_tls else "false",
+            "aws:sourceip": connection.source_ip,
+            "aws:useragent": connection.user_agent,
+            "s3:tlsversion": connection.tls_version,
+        }
+    if (signature := properties.signature) is not None:
+        signed_at_s = signature.signed_at_s
+        values |= {
+            "s3:authtype": signature.auth_type,
+            "s3:signatureage": None if signed_at_s is None else str(max(0, properties.at_ms - signed_at_s * 1000)),
+            "s3:signatureversion": signature.version,
+            "s3:x-amz-content-sha256": signature.content_sha256,
+        }
+    applying = {key: value for key, value in values.items() if value is not None and is_set_for(key, action)}
+    return {**applying, **principal}
 
 
 def _retention_days(properties: RequestProperties) -> str | None:
     """The length of the requested retention in days, rounded up."""
-    if (text := properties.headers.get("x-amz-object-lock-retain-until-date")) is None:
+    if not isinstance(text := properties.parameters.get("s3:object-lock-retain-until-date"), str):
         return None
     try:
         until = datetime.fromisoformat(text)
     except ValueError:
         return None  # the request is refused for that
     until_s = int(until.replace(tzinfo=until.tzinfo or UTC).timestamp())
-    return str(math.ceil((until_s - properties.at_s) / 86_400))
+    return str(math.ceil((until_s - properties.at_ms // 1000) / 86_400))
+
+
+def of_requested_tags(tags: Mapping[str, str], prefix: str = "aws:requesttag/", names: str = "aws:tagkeys") -> Context:
+    """The keys for the tags that a request sets: one with `prefix` for each, and the list of their `names`."""
+    return {**of_tags(prefix, tags), names: tuple(tags)}
 
 
 def of_tags(prefix: str, tags: Mapping[str, str]) -> Context:

@@ -84,7 +84,6 @@ def described(account: str, kind: str, arn: str, unique_id: str) -> Context:
         "aws:principalisawsservice": "false",
         "aws:principaltype": kind,
         "aws:userid": unique_id,
-        "aws:viaawsservice": "false",
     }
 
 
@@ -95,3 +94,16 @@ def of_account(account: str, access_key_id: str, is_root: bool = False) -> Princ
     names = names_of_account(account) | {access_key_id, canonical_user_id(access_key_id)}
     context = {**described(account, "Account", arn, account_id(account)), "aws:username": account}
     return Principal(account, arn, names, context, is_root=is_root, is_operator=is_root)
+
+
+def of_service(name: str, source_arn: str, source_account: str) -> Principal:
+    """A service principal, such as `logging.s3.amazonaws.com`, that acts for a resource of an account."""
+    context: Context = {
+        "aws:principalisawsservice": "true",
+        "aws:principalservicename": name,
+        "aws:principalservicenameslist": (name,),
+        "aws:sourceaccount": account_id(source_account),
+        "aws:sourcearn": source_arn,
+        "aws:viaawsservice": "false",
+    }
+    return Principal("", name, frozenset({f"Service {name}"}), context)

@@ -33,9 +33,6 @@ from impl.doors import Clock
 from impl.errors import Deleted, NeverWritten
 from impl.model import NULL_VERSION
 
-_SEEN_BY_POLICIES: Final = (b"referer", b"user-agent", b"if-match", b"if-none-match", b"x-amz-content-sha256")
-"""The headers that policy conditions can match. Others never match, as this API ignores them."""
-
 ADMIN: Final = "admin_"
 """How the names of the admin API's operations begin. No setting opens them to anonymous clients."""
 
@@ -133,7 +130,7 @@ class Guard:
                     raise authorizer.refusal(verdict, str(refusal))
             check_body(request, verified.payload)
             request.bucket = authorizer.bucket
-            return await (handle(request) if name == "put" else _hiding_absence(handle, request, authorizer))
+            return await (handle(request) if name == "put" else _hiding_absence(handle, request, authorizer, right.key))
 
         return checked
 
@@ -214,14 +211,7 @@ class Guard:
         return Authorizer(verified.identity, bucket, self._properties(request, verified, right), may_all=False)
 
     def _properties(self, request: Request, verified: Verified, right: Right) -> RequestProperties:
-        return RequestProperties(
-            request.source_ip,
-            request.is_tls,
-            self._clock.now_ms() // 1000,
-            seen_by_policies(request),
-            {} if right.prefix is None else {"prefix": right.prefix},
-            verified.kind.value or None,
-        )
+        return request.properties(self._clock.now_ms(), self.verifier.region, verified.signature, right.parameters)
 
     def _refusal(self, verified: Verified, reason: str) -> AccessDenied:
         if verified.kind is not AuthKind.ANONYMOUS:
@@ -244,27 +234,15 @@ def owners_expected(request: Request) -> Iterator[str]:
             yield unquote_plus(value)
 
 
-def seen_by_policies(request: Request) -> dict[str, str]:
-    """The headers that policy conditions may match.
-
-    On a write, an If-None-Match other than `*` may replace an object. S3 refuses such a header, so policies take the
-    mere presence of If-None-Match as a guarantee that nothing is replaced. It is therefore hidden from them.
-    """
-    seen = {name.decode(): request.header(name) or "" for name in _SEEN_BY_POLICIES if name in request.headers}
-    if request.method not in ("GET", "HEAD") and seen.get("if-none-match", "*").strip() != "*":
-        del seen["if-none-match"]
-    return seen
-
-
-async def _hiding_absence(handle: Handler, request: Request, authorizer: Authorizer) -> Answer:
-    """As in S3, a client that may not list a bucket cannot tell a missing object from a forbidden one."""
+async def _hiding_absence(handle: Handler, request: Request, authorizer: Authorizer, key: str | None) -> Answer:
+    """As in S3, a client that may not list the key cannot tell a missing object from a forbidden one."""
     try:
         answer = await handle(request)
     except NeverWritten:
-        authorizer.require("s3:ListBucket")
+        authorizer.require_to_see_absence(key)
         raise
     if answer.status == Deleted.status:
-        authorizer.require("s3:ListBucket")
+        authorizer.require_to_see_absence(key)
     return answer
 
 

@@ -3,6 +3,7 @@
 from typing import Final
 
 from impl.access.actions import action_on
+from impl.access.policy_conditions import Context
 from impl.api import arguments
 from impl.api.http.exchange import Request, Right, RightOf
 from impl.api.versions import spelled
@@ -22,7 +23,7 @@ def on_object(start: str, action: str) -> RightOf:
         actions = [action_on(action, version)]
         if request.method == "PUT" and not _REVEALING.isdisjoint(request.headers):
             actions.append("s3:GetObject")
-        return Right(tuple(actions), bucket, key, version) if key else None
+        return Right(tuple(actions), bucket, key, version, _preconditions(request)) if key else None
 
     return right
 
@@ -40,6 +41,19 @@ def on_list(action: str) -> RightOf:
         bucket, slash, prefix = arguments.list_prefix(query.get("prefix", "")).partition("/")
         with_deleted = arguments.flag("include_deleted", query.get("include_deleted"))
         actions = (action, "s3:ListBucketVersions") if with_deleted else (action,)
-        return Right(actions, bucket, prefix=prefix) if slash else None
+        parameters: Context = {"s3:prefix": prefix, "s3:max-keys": query.get("limit", ())}
+        return Right(actions, bucket, parameters=parameters) if slash else None
 
     return right
+
+
+def _preconditions(request: Request) -> Context:
+    """The preconditions of a write as condition keys.
+
+    An If-None-Match other than `*` may replace an object. S3 refuses such a header, so policies take the mere presence
+    of the key as a guarantee that nothing is replaced. It is therefore hidden from them.
+    """
+    if request.method not in ("PUT", "DELETE"):
+        return {}
+    only_creates = (request.header(b"if-none-match") or "").strip() == "*"
+    return {"s3:if-match": request.header(b"if-match") or (), "s3:if-none-match": "*" if only_creates else ()}

@@ -56,7 +56,7 @@ class Administration:
         members = MembershipAdmin(node.node_id, running.moves)
         self._sections = (
             DescriptionAdmin(),
-            IdentityAdmin(node.node_id, clock),
+            IdentityAdmin(node.node_id, settings.s3.region, clock),
             whole,
             members,
             nodes,

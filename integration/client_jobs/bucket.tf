@@ -3,9 +3,7 @@
 variable "revision" { type = number }
 
 provider "aws" {
-  s3_use_path_style           = true
-  skip_credentials_validation = true
-  skip_requesting_account_id  = true
+  s3_use_path_style = true
 }
 
 locals {

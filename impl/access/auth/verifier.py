@@ -14,7 +14,7 @@ from impl.access.auth import version_2
 from impl.access.auth.canonical import Pairs, canonical_pairs, canonical_path, canonical_request
 from impl.access.auth.claim import ONLY_SIGV4, Claim, header_claim, header_time, is_presigned, query_claim
 from impl.access.auth.payload import UNSIGNED, Payload, declared_payload, payload_of
-from impl.access.auth.signing import QUERY_SERVICES, SERVICE, ChunkChain, SigningKeys, fits, string_to_sign
+from impl.access.auth.signing import ALGORITHM, QUERY_SERVICES, SERVICE, ChunkChain, SigningKeys, fits, string_to_sign
 from impl.access.auth.stages import StageTimes
 from impl.access.credentials import ANONYMOUS, Credential, Identity, KeyRing
 from impl.access.denials import Denied
@@ -29,6 +29,7 @@ from impl.access.errors import (
     SignatureDoesNotMatch,
 )
 from impl.access.iam.directory import Directory
+from impl.access.policy_conditions import Signature
 from impl.doors import RealClock
 
 SKEW_S: Final = 15 * 60
@@ -53,11 +54,25 @@ class AuthKind(Enum):
 
 
 class Verified(msgspec.Struct, frozen=True):
-    """The verified facts about a request: who sent it, how that was proved, and what its body must match."""
+    """The verified facts about a request: who sent it, how that was proved, and what its body must match.
+
+    `algorithm` is that of its signature. `signed_at_s` is in seconds since 1970. Version 2 does not say when a URL or a
+    form was signed, so it stays 0, and such a signature exceeds every limit on its age.
+    """
 
     identity: Identity
     kind: AuthKind
     payload: Payload
+    algorithm: str | None = None
+    signed_at_s: int = 0
+
+    @property
+    def signature(self) -> Signature | None:
+        """What policies can test of this; None for an anonymous request."""
+        if self.kind is AuthKind.ANONYMOUS:
+            return None
+        signed_at_s = self.signed_at_s if self.kind in (AuthKind.QUERY, AuthKind.FORM) else None
+        return Signature(self.kind.value, self.algorithm, self.payload.sha256 or self.payload.kind.value, signed_at_s)
 
 
 class Verifier:
@@ -79,7 +94,7 @@ class Verifier:
         self.directory = directory
         self.keys = keys
         self.stages = StageTimes(RealClock() if directory is None else directory.clock)
-        self._region = region
+        self.region = region
         self._simple_keys = simple_keys
         self._signature_v2 = signature_v2
         self._signing_keys = SigningKeys()
@@ -146,7 +161,7 @@ class Verifier:
 
     async def verify_rest(
         self, method: str, path: str, query: str, headers: Mapping[bytes, bytes], body: bytes, now_s: float
-    ) -> Identity:
+    ) -> Verified:
         """Like `verify_query`, for the Authorization header of a catalog's client, which encodes the path twice."""
         claim, pairs = header_claim(headers, hashlib.sha256(body).hexdigest()), canonical_pairs(query)
         if claim.scope.service not in REST_SERVICES:
@@ -155,7 +170,7 @@ class Verifier:
         _check_headers(claim, headers)
         credential = await self._credential(claim.access_key_id, _token(pairs, headers))
         self._check_signature(credential, claim, _texts(claim, method, quote(path), pairs, headers))
-        return credential.identity
+        return Verified(credential.identity, AuthKind.HEADER, payload_of(claim.payload, b"", None), ALGORITHM)
 
     async def check_secret(self, access_key_id: str, secret: str, token: str = "") -> Identity:
         """Who sent a secret in plain text. Raises AccessDenied, InvalidAccessKeyId, InvalidToken, ExpiredToken."""
@@ -184,9 +199,9 @@ class Verifier:
             raise claim.malformed(
                 f"the credential's service is {claim.scope.service[:40]!r}; this endpoint belongs to {SERVICE!r}"
             )
-        if self._region is not None and claim.scope.region != self._region:
+        if self.region is not None and claim.scope.region != self.region:
             raise claim.malformed(
-                f"the region {claim.scope.region[:64]!r} is wrong; expecting {self._region!r}", Region=self._region
+                f"the region {claim.scope.region[:64]!r} is wrong; expecting {self.region!r}", Region=self.region
             )
 
     def _check_signature(self, credential: Credential, claim: Claim, texts: Iterable[bytes]) -> bytes:
@@ -232,7 +247,7 @@ class Verifier:
         if claim.payload.startswith("STREAMING"):
             chain = ChunkChain(key, claim.timestamp, claim.scope, claim.signature)
         payload = payload_of(claim.payload, headers.get(b"content-encoding", b""), chain)
-        return Verified(credential.identity, kind, payload)
+        return Verified(credential.identity, kind, payload, ALGORITHM, claim.time_s)
 
     async def _signed_v2(
         self,
@@ -259,7 +274,7 @@ class Verifier:
         ]
         identity = await self.check_v2(claim, texts, _token(canonical_pairs(query), headers))
         payload = payload_of(declared_payload(headers), headers.get(b"content-encoding", b""), None)
-        return Verified(identity, kind, payload)
+        return Verified(identity, kind, payload, version_2.ALGORITHM)
 
     def _bearer(self, authorization: bytes) -> Identity:
         credential = self.keys.keys.find_token(authorization[len(BEARER) :].strip().decode("latin-1"))

@@ -15,6 +15,7 @@ import msgspec
 
 from impl.access.errors import AccessDenied, InvalidArgument
 
+ALGORITHM: Final = "AWS"
 SCHEME: Final = b"AWS "
 _SUB_RESOURCES: Final = """
     abac accelerate acl analytics annotation append attributes cors defaultObjectAcl delete encryption

@@ -11,10 +11,11 @@ from typing import Final, TypeVar
 import msgspec
 
 from impl.access.arns import normalised
+from impl.access.condition_keys import COPY_SOURCE, EXISTING_TAG, VARYING, Key, KeyType, find
 from impl.access.errors import InvalidRequest, MalformedPolicy
 from impl.access.policy.variables import expanded, literal
 from impl.access.policy.wildcards import PATTERN_CHARS_MAX, matches
-from impl.access.policy_conditions import COPY_SOURCE, EXISTING_TAG, VARYING, Context, is_known
+from impl.access.policy_conditions import Context
 
 T = TypeVar("T")
 
@@ -22,7 +23,11 @@ NARROW_PREFIX_BITS: Final = {4: 8, 6: 32}
 """The shortest prefix, by IP version, with which a network does not count as public."""
 VALUE_CHARS_MAX: Final = 4096
 """The longest value of a request that is compared, except for equality."""
-_NAMING_CALLERS: Final = frozenset({"aws:username", "aws:userid", "aws:principalarn", "aws:principalaccount"})
+_NAMING_CALLERS: Final = frozenset((
+    "aws:username", "aws:userid", "aws:principalarn", "aws:principalaccount", "aws:principalorgid",
+    "aws:principalservicename", "aws:sourceaccount", "aws:sourcearn", "aws:sourceowner", "aws:sourcevpc",
+    "aws:sourcevpce", "s3:dataaccesspointaccount", "s3:dataaccesspointarn",
+))  # fmt: skip
 _FOR_ALL: Final = "ForAllValues"
 _FOR_ANY: Final = "ForAnyValue"
 _ARN_COLONS: Final = 5
@@ -100,10 +105,15 @@ class Condition(msgspec.Struct, frozen=True, eq=False):
 def condition(name: str, key: str, values: Sequence[str], with_variables: bool) -> Condition:
     """Parse a condition. Raises MalformedPolicy for an unsupported operator or key, and for values of a wrong type."""
     quantifier, _, operator_name = name.removesuffix("IfExists").rpartition(":")
-    if quantifier not in ("", _FOR_ALL, _FOR_ANY) or operator_name not in ("Null", *_OPERATORS):
+    if (
+        quantifier not in ("", _FOR_ALL, _FOR_ANY)
+        or operator_name not in ("Null", *_OPERATORS)
+        or name == "NullIfExists"
+    ):
         raise MalformedPolicy(f"Invalid Condition type : {name[:80]}")
-    if not is_known(key.lower()):
-        raise MalformedPolicy(f"Policy has an invalid condition key: {key[:80]} is not one that is kept here")
+    families = known_key(key).type.value
+    if operator_name != "Null" and not any(family in operator_name for family in families):
+        raise MalformedPolicy(f"{name} cannot compare {key[:80]}; use an operator for {' or '.join(families)}")
     if not values:
         raise MalformedPolicy(f"Policy has a condition without values: {name} {key}")
     wanted = tuple(_value(operator_name, key, value) for value in values)
@@ -111,9 +121,17 @@ def condition(name: str, key: str, values: Sequence[str], with_variables: bool) 
     return Condition(operator_name, key.lower(), wanted, name.endswith("IfExists"), quantifier, has_variables)
 
 
+def known_key(name: str) -> Key:
+    """The condition key with this name. Raises MalformedPolicy."""
+    if (key := find(name)) is None:
+        raise MalformedPolicy(f"Policy has an invalid condition key: {name[:80]}; see docs/condition-keys.md")
+    return key
+
+
 def _value(name: str, key: str, value: str) -> str:
     """A value of a condition in the form in which it is compared."""
-    kind = "Bool" if name == "Null" else next((one for one in _KINDS if one in name), "String")
+    is_bool = name == "Null" or known_key(key).type is KeyType.BOOL
+    kind = "Bool" if is_bool else next((one for one in _KINDS if one in name), "String")
     if len(value) > PATTERN_CHARS_MAX:
         raise MalformedPolicy(f"A value in condition {name} {key} is longer than {PATTERN_CHARS_MAX} characters")
     if kind in _KINDS and _KINDS[kind](value) is None:

@@ -6,6 +6,7 @@ it was meant to deny.
 
 import json
 import re
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from functools import lru_cache
 from typing import Any, Final, Literal, TypeVar
@@ -14,12 +15,13 @@ import msgspec
 
 from impl.access.actions import ON_BUCKETS, ON_OBJECTS
 from impl.access.arns import S3_ARN, normalised
+from impl.access.condition_keys import EXISTING_TAG, find
 from impl.access.errors import MalformedPolicy
+from impl.access.policy.applicability import check_applicable
 from impl.access.policy.conditions import condition
 from impl.access.policy.statements import ALLOW, DENY, Pick, Policy, Principals, Statement, deny_all
 from impl.access.policy.variables import keys_in
 from impl.access.policy.wildcards import PATTERN_CHARS_MAX, matches, searched_chars
-from impl.access.policy_conditions import EXISTING_TAG, is_known
 
 Text = TypeVar("Text", str, bytes)
 
@@ -81,9 +83,9 @@ def parse(document: bytes, bucket: str) -> Policy:
             _check_resource(resource, bucket)
         for action in actions:
             _check_action(action, resources, bucket, is_any=is_not_action or is_not_resource)
-        return _principals(parsed, _CALLERS)
+        return _principals(parsed, _CALLERS | {"Service"})
 
-    return _policy(document, "the bucket's policy", checked)
+    return _policy(document, "the bucket's policy", checked, "s3")
 
 
 @lru_cache(maxsize=2048)
@@ -97,7 +99,7 @@ def parse_identity(document: str, label: str) -> Policy:
             if len(resource) > PATTERN_CHARS_MAX or not (resource == "*" or resource.startswith("arn:")):
                 raise MalformedPolicy(f'Resource {resource[:200]} must be in ARN format or "*".')
 
-    return _policy(document.encode(), label, checked)
+    return _policy(document.encode(), label, checked, None)
 
 
 @lru_cache(maxsize=256)
@@ -111,7 +113,7 @@ def parse_trust(document: str, label: str) -> Policy:
             raise MalformedPolicy("AssumeRole policy may only specify STS AssumeRole actions.")
         return _principals(parsed, _TRUSTED)
 
-    return _policy(document.encode(), label, checked)
+    return _policy(document.encode(), label, checked, "sts")
 
 
 def parse_attached(document: str, label: str, arn_start: str, actions: Sequence[str]) -> Policy:
@@ -126,7 +128,7 @@ def parse_attached(document: str, label: str, arn_start: str, actions: Sequence[
                 raise MalformedPolicy(f'Policy has invalid resource: {resource[:200]}; use "*" or {arn_start}...')
         return _principals(parsed, _CALLERS)
 
-    return _policy(document.encode(), label, checked)
+    return _policy(document.encode(), label, checked, actions[0].partition(":")[0])
 
 
 def or_deny_all(parser: Callable[[Text, str], Policy], document: Text, name: str) -> Policy:
@@ -137,12 +139,19 @@ def or_deny_all(parser: Callable[[Text, str], Policy], document: Text, name: str
         return deny_all(name, "unreadable")
 
 
-def _policy(document: bytes, label: str, checked: Callable[[_Statement], Principals | None]) -> Policy:
-    """`checked` applies the rules for one kind of policy to a statement, and returns its principals."""
+def _policy(
+    document: bytes, label: str, checked: Callable[[_Statement], Principals | None], service: str | None
+) -> Policy:
+    """`checked` applies the rules for one kind of policy to a statement, and returns its principals.
+
+    `service` is that of the resource which has the policy; None for the policy of an identity.
+    """
     parsed = _document(document)
     statements = parsed.statement if isinstance(parsed.statement, list) else [parsed.statement]
     if not statements:
         raise MalformedPolicy("Missing required field Statement")
+    if service in (None, "sts"):
+        _check_sids(statements)
     patterns = [pattern for statement in statements for pattern in statement.patterns() if searched_chars(pattern)]
     searched = sum(searched_chars(pattern) + VARIABLE_CHARS * pattern.count("${") for pattern in patterns)
     if searched > SEARCHED_CHARS_MAX:
@@ -152,7 +161,15 @@ def _policy(document: bytes, label: str, checked: Callable[[_Statement], Princip
         )
     with_variables = parsed.version == "2012-10-17"
     read = [_statement(one, number, checked(one), with_variables) for number, one in enumerate(statements, 1)]
+    check_applicable(read, service)
     return Policy(label, read, len(document))
+
+
+def _check_sids(statements: Sequence[_Statement]) -> None:
+    """A rule of IAM's own policies (IAM User Guide, "IAM JSON policy elements: Sid")."""
+    for sid, count in Counter(statement.sid for statement in statements).items():
+        if sid and count > 1:
+            raise MalformedPolicy(f"Statement IDs (SID) in a single policy must be unique: {sid[:80]} is repeated")
 
 
 def _document(document: bytes) -> _Document:
@@ -184,6 +201,9 @@ def _no_constant(name: str) -> None:
 def _statement(parsed: _Statement, number: int, principals: Principals | None, with_variables: bool) -> Statement:
     actions, is_not_action = _actions(parsed)
     resources, is_not_resource = _resources(parsed) if parsed.names_resources else (("*",), False)
+    for name, keys in parsed.condition.items():
+        if not keys:
+            raise MalformedPolicy(f"Policy has a condition without a key: {name[:80]}; add one, or remove it")
     tests = [
         (name, key, [_plain(value) for value in (values if isinstance(values, list) else [values])])
         for name, keys in parsed.condition.items()
@@ -192,7 +212,7 @@ def _statement(parsed: _Statement, number: int, principals: Principals | None, w
     texts = (*resources, *(value for _, _, values in tests for value in values))
     variables = frozenset(keys_in(texts if with_variables else ()))
     for key in variables:
-        if not is_known(key.lower()) or key.lower().startswith(EXISTING_TAG):
+        if (known := find(key)) is None or known.is_list or key.lower().startswith(EXISTING_TAG):
             raise MalformedPolicy(f"Policy has an invalid variable: {key[:80]} cannot be used as one here")
     return Statement(
         label=parsed.sid or str(number),
@@ -244,6 +264,9 @@ def _principals(parsed: _Statement, kinds: frozenset[str]) -> Principals:
     ]
     if not names or any(not name or ("*" in name and name != "*") for name in names):
         raise MalformedPolicy(f'Invalid principal in policy: {str(value)[:200]}; use "*", or {{"AWS": [names]}}')
+    for name in names:
+        if name.startswith("Service ") and not name.endswith(".amazonaws.com"):
+            raise MalformedPolicy(f"Invalid principal in policy: {name[:200]}; a service's name ends in .amazonaws.com")
     return Principals(frozenset(names), is_negated)
 
 

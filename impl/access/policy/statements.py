@@ -33,7 +33,7 @@ class AccessRequest(msgspec.Struct, frozen=True):
 
     `shared` keeps the outcome of each condition that is the same for all objects of a request. Pass it on from one
     object to the next, and such a condition is evaluated only once. While `lacks_tags`, the object has not been read,
-    and the worst is assumed of its tags.
+    and the worst is assumed of its tags. Conditions on the `waived` prefixes of keys count in the caller's favour.
     """
 
     action: str
@@ -43,9 +43,14 @@ class AccessRequest(msgspec.Struct, frozen=True):
     shared: dict[Condition, bool] = {}
     account_names: frozenset[str] = frozenset()
     lacks_tags: bool = False
+    waived: tuple[str, ...] = ()
 
-    def meets(self, condition: Condition) -> bool:
-        """Whether the condition holds."""
+    def meets(self, condition: Condition, effect: Decision) -> bool:
+        """Whether the condition of a statement with this effect holds."""
+        if self.lacks_tags and condition.is_on_tags:
+            return effect is DENY
+        if condition.key.startswith(self.waived):
+            return effect is not DENY
         if not condition.is_shared:
             return condition.holds(self.context)
         if condition not in self.shared:
@@ -57,7 +62,8 @@ class Pick:
     """The actions or resources of a statement: what matches any of the patterns, or none if `negated`."""
 
     def __init__(self, patterns: Sequence[str], negated: bool = False, with_variables: bool = False) -> None:
-        self._negated = negated
+        self.patterns = tuple(patterns)
+        self.negated = negated
         self._variable = tuple(pattern for pattern in patterns if with_variables and "${" in pattern)
         fixed = set(patterns).difference(self._variable)
         self._others = tuple(sorted(pattern for pattern in fixed if "?" in pattern or "*" in pattern[:-1]))
@@ -67,8 +73,8 @@ class Pick:
     def has(self, text: str, context: Context) -> bool:
         """Whether it includes this action or resource."""
         if text.startswith(self._prefixes) or text in self._exact:
-            return not self._negated
-        return self._search(text, context) != self._negated if self._others or self._variable else self._negated
+            return not self.negated
+        return self._search(text, context) != self.negated if self._others or self._variable else self.negated
 
     def _search(self, text: str, context: Context) -> bool:
         if self._others and any(matches(pattern, text) for pattern in self._others):
@@ -113,7 +119,7 @@ class Statement(msgspec.Struct, frozen=True):
         if not self.resources.has(request.resource, request.context):
             return SILENT
         for condition in self.conditions:
-            if not (effect is DENY if request.lacks_tags and condition.is_on_tags else request.meets(condition)):
+            if not request.meets(condition, effect):
                 return SILENT
         return effect
 
@@ -157,6 +163,10 @@ class Policy:
             for action in actions
             for statement in self.about(action)
         )
+
+    def grants_by_name(self, names: frozenset[str]) -> bool:
+        """Whether a statement that allows something names such a caller, other than by `*`."""
+        return any(one.effect is ALLOW and one.principals and one.principals.names & names for one in self.statements)
 
     @cached_property
     def is_public(self) -> bool:

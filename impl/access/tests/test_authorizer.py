@@ -14,7 +14,7 @@ from impl.access.bucket import Bucket, Documents
 from impl.access.credentials import ANONYMOUS, Identity
 from impl.access.errors import InvalidRequest
 from impl.access.policy.conditions import Condition
-from impl.access.policy_conditions import Context, RequestProperties
+from impl.access.policy_conditions import Connection, Context, RequestProperties
 
 ALICE = Identity("AKIAALICE", "alice")
 NAMESAKE = Identity("AKIAOTHER", "alice")
@@ -42,7 +42,7 @@ def authorizer(
     all_: bool = False,
 ) -> Authorizer:
     bucket = Bucket("b", 0, owner, "us-east-1", acl=acl, documents=Documents(policy=policy))
-    return Authorizer(identity, bucket, RequestProperties("192.0.2.1", False, 0, {}, {}), may_all=all_)
+    return Authorizer(identity, bucket, RequestProperties(0, None, Connection("192.0.2.1", False)), may_all=all_)
 
 
 def key_for(action: str) -> str | None:

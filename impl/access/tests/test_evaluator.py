@@ -9,18 +9,18 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.access.arns import iam_arn
-from impl.access.authorizer import Authorizer, request_of
+from impl.access.authorizer import Authorizer
 from impl.access.bucket import Bucket, Documents
 from impl.access.credentials import Identity
 from impl.access.evaluator import Protection, evaluate
 from impl.access.policy import AccessRequest, parse_identity
-from impl.access.policy_conditions import Context, RequestProperties, context
+from impl.access.policy_conditions import Connection, Context, RequestProperties, context
 from impl.access.principal import Limit, Principal
 from impl.access.tests.policies import S3, Statement, allow, deny, document
 from impl.access.tests.test_policy import naive_applies, statements
 
 USER, ACCOUNT = iam_arn("acme", "user/carlos"), iam_arn("acme", "root")
-PROPERTIES = RequestProperties("10.1.2.3", True, 0, {}, {"prefix": "a"})
+PROPERTIES = RequestProperties(0, None, Connection("10.1.2.3", True))
 Statements = list[Statement]
 
 
@@ -42,7 +42,7 @@ def outcome(principal: Principal, action: str, key: str, of_bucket: str = "", ow
 
 def naive(own: Statements, limits: list[Statements], of_bucket: Statements, is_own: bool, ask: tuple[str, str]) -> str:
     def effects(some: Statements, *names: str) -> set[str]:
-        request = AccessRequest(ask[0], f"{S3}b/{ask[1]}", frozenset(names), context(PROPERTIES))
+        request = AccessRequest(ask[0], f"{S3}b/{ask[1]}", frozenset(names), context(ask[0], PROPERTIES, {}, "acme"))
         return {one["Effect"] for one in some if naive_applies({"Principal": "*"} | one, request)}
 
     if any("Deny" in effects(some, USER, ACCOUNT) for some in (own, of_bucket, *limits)):
@@ -161,7 +161,8 @@ TEAM, GET = "aws:principaltag/team", "s3:GetObject"
 )
 def test_documented_cases(principal: Principal, action: str, resource: str, known: Context, expected: str) -> None:
     assert (
-        evaluate(principal, request_of(principal, action, S3 + resource, known), Protection(True)).outcome == expected
+        evaluate(principal, AccessRequest(action, S3 + resource, principal.names, known), Protection(True)).outcome
+        == expected
     )
 
 

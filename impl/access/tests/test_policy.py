@@ -15,7 +15,6 @@ from impl.access.errors import InvalidRequest, MalformedPolicy
 from impl.access.evaluator import Protection, evaluate
 from impl.access.policy import AccessRequest, Decision, parse
 from impl.access.policy.wildcards import matches
-from impl.access.policy_conditions import KEYS, RequestProperties, context
 from impl.access.principal import NOBODY
 
 Json = dict[str, Any]
@@ -100,17 +99,17 @@ ADDRESSES = st.sampled_from(["10.0.0.0/8", "10.1.2.3", "2001:db8::/32"])
 PATTERNS = st.sampled_from(["a", "a*", "*", "", "?", "b/"])
 CONDITIONS = st.one_of(
     st.tuples(st.sampled_from(["StringEquals", "StringNotEquals", "StringLike", "StringNotLike"]), PATTERNS).map(
-        lambda pair: {pair[0]: {"s3:prefix": pair[1]}}
+        lambda pair: {pair[0]: {"aws:Referer": pair[1]}}
     ),
     st.tuples(st.sampled_from(["IpAddress", "NotIpAddress"]), one_or_some(ADDRESSES)).map(
         lambda pair: {pair[0]: {"aws:SourceIp": pair[1]}}
     ),
     st.tuples(st.sampled_from(["NumericLessThan", "NumericGreaterThanEqualsIfExists"]), st.integers(0, 20)).map(
-        lambda pair: {pair[0]: {"s3:max-keys": pair[1]}}
+        lambda pair: {pair[0]: {"aws:EpochTime": pair[1]}}
     ),
     st.sampled_from([True, False, "true", "false"]).map(lambda value: {"Bool": {"aws:SecureTransport": value}}),
-    st.sampled_from([True, False]).map(lambda value: {"Null": {"s3:prefix": value}}),
-    st.just({"StringEqualsIfExists": {"s3:prefix": ["a", ""]}, "StringLike": {"aws:UserAgent": "curl/*"}}),
+    st.sampled_from([True, False]).map(lambda value: {"Null": {"aws:Referer": value}}),
+    st.just({"StringEqualsIfExists": {"aws:Referer": ["a", ""]}, "StringLike": {"aws:UserAgent": "curl/*"}}),
     st.just({}),
 )
 
@@ -134,8 +133,8 @@ CONTEXTS = st.fixed_dictionaries(
         "aws:securetransport": st.sampled_from(["true", "false"]),
     },
     optional={
-        "s3:prefix": st.sampled_from(["a", "ab", "", "b/"]),
-        "s3:max-keys": st.sampled_from(["0", "5", "20"]),
+        "aws:referer": st.sampled_from(["a", "ab", "", "b/"]),
+        "aws:epochtime": st.sampled_from(["0", "5", "20"]),
         "aws:useragent": st.sampled_from(["curl/8", "wget"]),
     },
 )
@@ -182,7 +181,7 @@ def test_a_pattern_is_followed_once_whatever_the_text_is(pattern: str) -> None:
 @pytest.mark.parametrize("operator", ["StringLike", "StringEqualsIgnoreCase"])
 def test_a_value_that_is_too_long_to_compare_neither_lets_in_nor_is_missed(operator: str) -> None:
     agents = {"Condition": {operator: {"aws:UserAgent": "*bot*"}}}
-    long = context(RequestProperties("192.0.2.1", False, 0, {"user-agent": "x" * 5000}, {}))
+    long = {"aws:useragent": "x" * 5000}
     for effect in ("Allow", "Deny"):
         with pytest.raises(InvalidRequest, match="5000 characters"):
             policy_of({"Statement": statement(Effect=effect, **agents)}).decide(
@@ -213,13 +212,11 @@ def test_a_policy_may_not_have_much_to_search_for(members: Json) -> None:
 @pytest.mark.parametrize("pattern", ["photos/public/*", "/photos/public/*"])
 def test_a_copys_source_is_compared_as_bucket_and_key_however_it_was_spelt(pattern: str) -> None:
     like = {"StringLike": {"s3:x-amz-copy-source": pattern}}
-    policy = parse(document_of(statement(Condition=like)), "b")
+    policy = parse(document_of(statement(Action="s3:PutObject", Condition=like)), "b")
 
     def decided(source: str | None) -> Decision:
-        properties = RequestProperties(
-            "192.0.2.1", False, 0, {"x-amz-copy-source": "photos/public/x"}, {}, copy_source=source
-        )
-        return policy.decide(AccessRequest("s3:GetObject", resource_of("b", "k"), frozenset(), context(properties)))
+        known = {} if source is None else {"s3:x-amz-copy-source": source}
+        return policy.decide(AccessRequest("s3:PutObject", resource_of("b", "k"), frozenset(), known))
 
     assert [decided(source) for source in ("photos/public/a", "photos/a", None)] == [
         Decision.ALLOW, Decision.SILENT, Decision.SILENT
@@ -312,14 +309,14 @@ def test_a_policy_for_objects_does_not_apply_to_the_bucket_or_its_siblings() -> 
         ("DateLessThan", "aws:CurrentTime", "2026-01-01", "2026-01-01T00:00:00+00:00", False),
         ("DateGreaterThanEquals", "aws:EpochTime", "1767225600", "1767225600", True),
         ("DateNotEquals", "aws:EpochTime", "1767225600", "1767225601", True),
-        ("ArnLike", "aws:Referer", "arn:*", "arn:a", True),
-        ("ArnNotEquals", "aws:Referer", "arn:a", "arn:a", False),
+        ("ArnLike", "aws:SourceArn", "arn:*", "arn:a", True),
+        ("ArnNotEquals", "aws:SourceArn", "arn:a", "arn:a", False),
         ("Null", "s3:prefix", "true", None, True),
         ("Null", "s3:prefix", "false", None, False),
     ],
 )
 def test_conditions(name: str, key: str, wanted: Any, value: str | None, holds: bool) -> None:
-    document = document_of(statement(Condition={name: {key: wanted}}))
+    document = document_of(statement(Action="s3:*", Condition={name: {key: wanted}}))
     context = {key.lower(): value} if value is not None else {}
     assert allowed(document, AccessRequest("s3:GetObject", resource_of("b", "k"), frozenset(), context)) is holds
 
@@ -332,19 +329,6 @@ def test_all_conditions_must_hold_and_one_value_of_each() -> None:
     assert not allowed(document, request("s3:ListBucket", None, s3_prefix="a"))
 
 
-def test_a_context_fills_every_key_that_policies_may_name() -> None:
-    everything = dict.fromkeys([key.rpartition(":")[2] for key in KEYS] + ["user-agent", "versionId"], "x")
-    everything |= {f"x-amz-{name}": "x" for name in everything}
-    everything["x-amz-object-lock-retain-until-date"] = "2030-01-01T00:00:00Z"
-    properties = RequestProperties(
-        "192.0.2.1", True, 1767225600, everything, everything, auth_type="POST", copy_source="x"
-    )
-    assert context(properties).keys() == KEYS
-    assert context(properties)["aws:currenttime"] == "2026-01-01T00:00:00+00:00"
-    nothing = context(RequestProperties("192.0.2.1", False, 0, {}, {}))
-    assert nothing.keys() == {"aws:sourceip", "aws:securetransport", "aws:currenttime", "aws:epochtime"}
-
-
 @pytest.mark.parametrize(
     "document",
     [
@@ -353,7 +337,7 @@ def test_a_context_fills_every_key_that_policies_may_name() -> None:
         b"{",
         b"\xff",
         b"[" * 20_000,
-        document_of(statement(Condition={"StringEquals": {"s3:prefix": float("nan")}})),
+        document_of(statement(Action="s3:*", Condition={"StringEquals": {"s3:prefix": float("nan")}})),
         document_of(),
         document_of(statement(), Version="2020-01-01"),
         document_of(statement(), Comment="x"),
@@ -367,7 +351,7 @@ def test_a_context_fills_every_key_that_policies_may_name() -> None:
         document_of(statement(Principal={"AWS": []})),
         document_of(statement(Principal={"AWS": "arn:*"})),
         document_of(statement(Principal={"AWS": ""})),
-        document_of(statement(Principal={"Service": "x.amazonaws.com"})),
+        document_of(statement(Principal={"Service": "logging"})),
         document_of(statement(Principal={})),
         document_of(statement(Action=None)),
         document_of(statement(Action=[])),
@@ -384,16 +368,16 @@ def test_a_context_fills_every_key_that_policies_may_name() -> None:
         document_of(statement(Resource=None)),
         document_of(statement(Resource="arn:aws:s3:::b/${aws:usrname}/*")),
         document_of(statement(Resource="arn:aws:s3:::b/${aws:username/*")),
-        document_of(statement(Condition={"StringIs": {"s3:prefix": "a"}})),
-        document_of(statement(Condition={"ForSomeValues:StringEquals": {"s3:prefix": "a"}})),
+        document_of(statement(Action="s3:*", Condition={"StringIs": {"s3:prefix": "a"}})),
+        document_of(statement(Action="s3:*", Condition={"ForSomeValues:StringEquals": {"s3:prefix": "a"}})),
         document_of(statement(Condition={"StringEquals": {"s3:x-amz-unknown": "a"}})),
-        document_of(statement(Condition={"StringEquals": {"s3:prefix": []}})),
-        document_of(statement(Condition={"StringEquals": {"s3:prefix": None}})),
+        document_of(statement(Action="s3:*", Condition={"StringEquals": {"s3:prefix": []}})),
+        document_of(statement(Action="s3:*", Condition={"StringEquals": {"s3:prefix": None}})),
         document_of(statement(Condition={"IpAddress": {"aws:SourceIp": "192.0.2.300"}})),
-        document_of(statement(Condition={"NumericEquals": {"s3:max-keys": "many"}})),
+        document_of(statement(Action="s3:*", Condition={"NumericEquals": {"s3:max-keys": "many"}})),
         document_of(statement(Condition={"DateLessThan": {"aws:CurrentTime": "soon"}})),
         document_of(statement(Condition={"Bool": {"aws:SecureTransport": "yes"}})),
-        document_of(statement(Condition={"Null": {"s3:prefix": "maybe"}})),
+        document_of(statement(Action="s3:*", Condition={"Null": {"s3:prefix": "maybe"}})),
         document_of(statement(Sid="s" * 20_480)),
         PUBLIC.replace(b'"Effect": "Allow"', b'"Effect": "Deny", "Effect": "Allow"'),
     ],

@@ -5,7 +5,6 @@ from typing import Annotated
 import msgspec
 
 from impl.access.authorizer import decide
-from impl.access.policy_conditions import RequestProperties
 from impl.api.admin.endpoints import endpoint
 from impl.api.http.exchange import Request
 from impl.doors import Clock
@@ -30,14 +29,15 @@ class Caller(msgspec.Struct, frozen=True):
 class IdentityAdmin:
     """The one operation that every key may use."""
 
-    def __init__(self, node_id: str, clock: Clock) -> None:
+    def __init__(self, node_id: str, region: str, clock: Clock) -> None:
         self._node_id = node_id
+        self._region = region
         self._clock = clock
 
     @endpoint("GET", "/identity", "GetIdentity", needs=())
     async def identity(self, asked: IdentityQuery, request: Request) -> Caller:
         """Who signed this request, and which of some actions it is allowed."""
         identity, now_ms = request.identity, self._clock.now_ms()
-        properties = RequestProperties(request.source_ip, request.is_tls, now_ms // 1000, {}, {})
+        properties = request.properties(now_ms, self._region)
         allowed = [each for each in asked.actions.split(",") if each and decide(identity, each, "*", properties)]
         return Caller(identity.arn, identity.owner, allowed, self._node_id, now_ms)

@@ -29,7 +29,7 @@ _FORWARDED: Final = (
     "forwarded", "x-forwarded-",
 )  # fmt: skip
 """The metadata that become headers, by the beginnings of their names."""
-_REFUSED: Final = ("x-amz-copy-source", "x-amz-decoded-content-length", USER_METADATA)
+_REFUSED: Final = ("x-amz-account-id", "x-amz-copy-source", "x-amz-decoded-content-length", USER_METADATA)
 """These would make the request another one than the message describes."""
 
 
@@ -124,7 +124,7 @@ class Gateway:
             raise InvalidArgument(f"the fields beside data have more than {self._edge.limits.header_bytes_max} bytes")
         request = Request(wanted.method, path, query, encoded, call.request_id)
         request.body, request.source_ip, request.is_tls = wanted.body, call.relay.source_ip, call.relay.is_tls
-        request.version = "2"
+        request.version, request.tls_version = "2", call.relay.tls_version
         if self._edge.proxies is not None:
             self._edge.proxies.resolve(request)
         if request.refusal is not None:

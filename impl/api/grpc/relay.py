@@ -10,6 +10,7 @@ from typing import Final
 import structlog
 
 from impl.api.http.edge import Edge
+from impl.api.http.exchange import tls_version_of
 
 LOOPBACK: Final = "127.0.0.1"
 
@@ -39,7 +40,8 @@ class Relay(asyncio.Protocol):
 
     def __init__(self, relays: Relays, transport: asyncio.Transport, source_ip: str) -> None:
         self.source_ip = source_ip
-        self.is_tls = transport.get_extra_info("ssl_object") is not None
+        self.tls_version = tls_version_of(transport)
+        self.is_tls = self.tls_version is not None
         self._relays = relays
         self._edge = relays.edge
         self._client = transport

@@ -15,7 +15,7 @@ import structlog
 from impl.api.http.admission import network_of
 from impl.api.http.body import BodyStream
 from impl.api.http.edge import Edge
-from impl.api.http.exchange import UNKNOWN_LENGTH, BodyPieces, Operation, Request, answer_to
+from impl.api.http.exchange import UNKNOWN_LENGTH, BodyPieces, Operation, Request, answer_to, tls_version_of
 from impl.api.http.pace import Pace
 from impl.api.http.parse import RequestReader
 from impl.api.http.render import head_bytes
@@ -69,6 +69,7 @@ class Connection(asyncio.Protocol):
         self.client = Client()
         self._is_admitted = True  # false if there are too many connections: then only vital requests are served
         self._is_tls = False
+        self._tls_version: str | None = None
 
     # -- called by the event loop
 
@@ -85,7 +86,8 @@ class Connection(asyncio.Protocol):
         if self._transport is None:
             self.accepted(transport)
         self._transport = transport  # type: ignore[assignment]  # as above
-        self._is_tls = transport.get_extra_info("ssl_object") is not None
+        self._tls_version = tls_version_of(transport)
+        self._is_tls = self._tls_version is not None
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._lost = self._deaf = True
@@ -271,7 +273,7 @@ class Connection(asyncio.Protocol):
 
     def _start(self, request: Request) -> None:
         edge = self._edge
-        request.source_ip, request.is_tls = self.source_ip, self._is_tls
+        request.source_ip, request.is_tls, request.tls_version = self.source_ip, self._is_tls, self._tls_version
         if edge.proxies is not None:
             edge.proxies.resolve(request)
         self._current = request

@@ -3,6 +3,7 @@
 `answer_to` alone decides an answer. The direct path and the Tornado handlers only render it, so they cannot differ.
 """
 
+import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Final, Protocol
 
@@ -12,6 +13,7 @@ import structlog
 from impl.access.bucket import Bucket
 from impl.access.credentials import ANONYMOUS, Identity
 from impl.access.denials import Denied
+from impl.access.policy_conditions import Connection, Context, RequestProperties, Signature
 from impl.api.http.body import BodyStream
 from impl.api.node_face import Written
 from impl.client import CLIENT_REQUEST, ClientRequest, is_account
@@ -75,6 +77,7 @@ class Request:
         "resource",
         "source_ip",
         "span",
+        "tls_version",
         "version",
         "written",
     )  # fmt: skip
@@ -94,6 +97,7 @@ class Request:
         self.identity = ANONYMOUS
         self.bucket: Bucket | None = None
         self.is_tls = False
+        self.tls_version: str | None = None
         self.span: Span | None = None
         self.written: Written | None = None
         """What a PutObject, DeleteObject or CreateBucket did. gRPC reports more of it than S3's answers have."""
@@ -110,6 +114,14 @@ class Request:
         is_account(self.account)
         if self.admit is not None and identity.access_key_id:
             self.admit(identity)
+
+    def properties(
+        self, now_ms: int, region: str | None, signature: Signature | None = None, parameters: Context | None = None
+    ) -> RequestProperties:
+        """What the conditions of policies can test. Every API gets it from here; only S3's actions need `signature`."""
+        referer, user_agent = self.header(b"referer"), self.header(b"user-agent")
+        connection = Connection(self.source_ip, self.is_tls, self.tls_version, referer, user_agent)
+        return RequestProperties(now_ms, region, connection, signature, parameters or {})
 
     def header(self, name: bytes) -> str | None:
         """The value of a header, by its lower-case name, or None."""
@@ -133,7 +145,7 @@ Handler = Callable[[Request], Awaitable[Answer]]
 
 
 class Right(msgspec.Struct, frozen=True):
-    """Permission for `actions` on an object, or on the bucket if `key` is None. `prefix` is the prefix of a listing.
+    """Permission for `actions` on an object, or on the bucket if `key` is None. `parameters` are condition keys.
 
     If `bucket` is "", the actions are those of the admin API, on the whole cluster; every key has the right to none.
     """
@@ -142,11 +154,17 @@ class Right(msgspec.Struct, frozen=True):
     bucket: str
     key: str | None = None
     version_id: str | None = None
-    prefix: str | None = None
+    parameters: Context = {}
 
 
 RightOf = Callable[[Request], Right | None]
 """The permission that a request needs; None: it is for root keys only."""
+
+
+def tls_version_of(transport: asyncio.BaseTransport) -> str | None:
+    """The version of TLS on a connection, such as "1.3"; None without TLS."""
+    tls = transport.get_extra_info("ssl_object")
+    return None if tls is None else str(tls.version()).removeprefix("TLSv")
 
 
 def for_root(request: Request) -> Right | None:

@@ -24,6 +24,7 @@ class TrustedProxies:
             return
         if (schemes := request.header(b"x-forwarded-proto")) is not None:
             request.is_tls = all(scheme.strip().lower() == "https" for scheme in schemes.split(","))
+            request.tls_version = None  # that of the proxy's connection says nothing about the client's
         for hop in reversed((request.header(b"x-forwarded-for") or request.source_ip).split(",")):
             if (address := address_of(hop.strip())) is None:
                 request.refusal = MalformedRequest(f"X-Forwarded-For has {hop[:64]!r}; use addresses without ports")

@@ -15,7 +15,6 @@ from impl.access.errors import AccessDenied, InvalidAccessKeyId, InvalidToken
 from impl.access.iam.account import Account
 from impl.access.iam.errors import InvalidAction, InvalidClientTokenId, MissingAuthenticationToken
 from impl.access.iam.records import Tenant
-from impl.access.policy_conditions import RequestProperties
 from impl.api.http.exchange import JSON_TYPE, Answer, HeaderPairs, Request, read_body
 from impl.api.iam import sts, tenants
 from impl.api.iam.call import Call
@@ -103,8 +102,7 @@ class IamApi:
             if identity.anonymous:
                 raise MissingAuthenticationToken("Request is missing Authentication Token")
         request.signed_by(identity)
-        seen = {header: value for header in ("referer", "user-agent") if (value := request.header(header.encode()))}
-        properties = RequestProperties(request.source_ip, request.is_tls, now_s, seen, {})
+        properties = request.properties(now_s * 1000, self._verifier.region)
         action, random = f"{SERVICES[name]}:{name}", self._directory.random
         return Call(action, identity, properties, parameters, Account(identity.owner), random, self._issuers)
 

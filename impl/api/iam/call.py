@@ -1,12 +1,10 @@
 """One call to IAM or STS: its caller, its parameters, the account as read, and the changes that it wants. Pure."""
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Sized
+from collections.abc import Callable, Iterable, Sequence, Sized
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Final, TypeVar
-
-from msgspec.structs import replace
 
 from impl.access import authorizer
 from impl.access.arns import iam_arn
@@ -16,7 +14,7 @@ from impl.access.iam.account import Account, Changes, place_of
 from impl.access.iam.errors import InvalidInput, LimitExceeded, MalformedPolicyDocument, NoSuchEntity
 from impl.access.iam.records import Entity, ManagedPolicy, PolicyHolder, Provider, Record, User
 from impl.access.policy import Policy, parse_identity
-from impl.access.policy_conditions import Context, RequestProperties, of_tags
+from impl.access.policy_conditions import Context, RequestProperties, of_requested_tags, of_tags
 from impl.api.iam.wire import Parameters, Result
 from impl.doors import Random
 
@@ -45,11 +43,11 @@ class Call:
     @property
     def now_s(self) -> int:
         """The time of the request, in seconds since the epoch."""
-        return self.properties.at_s
+        return self.properties.at_ms // 1000
 
     def require(self, resource: str, more: Context | None = None, action: str = "") -> None:
         """Raises AccessDenied unless the caller may take this action, or another, on a resource of its account."""
-        authorizer.require(self.identity, action or self.action, resource, replace(self.properties, more=more))
+        authorizer.require(self.identity, action or self.action, resource, self.properties.with_parameters(more or {}))
 
     def put(self, record: Record) -> None:
         """Create or replace a record."""
@@ -109,10 +107,7 @@ class Call:
             (parameters.text(f"{member}.Key"), parameters.text(f"{member}.Value"))
             for member in parameters.members("Tags", ".Key")
         ]
-        if len({key.lower() for key, _ in pairs}) < len(pairs):
-            raise InvalidInput("Duplicate tag keys found. Please note that Tag keys are case insensitive.")
-        check_quota("Tags", pairs, TAGS_MAX)
-        return dict(pairs)
+        return checked_tags(pairs)
 
     def page(self, member: str, items: Iterable[tuple[str, T]], show: Callable[[T], object]) -> Result:
         """The result of an action that lists one kind of thing."""
@@ -171,10 +166,17 @@ def check_size(name: str, documents: Iterable[str], chars_max: int) -> None:
     check_quota(name, "".join("".join(documents).split()), chars_max)
 
 
+def checked_tags(pairs: Sequence[tuple[str, str]]) -> dict[str, str]:
+    """Tags from their keys and values. Raises InvalidInput, LimitExceeded."""
+    if len({key.lower() for key, _ in pairs}) < len(pairs):
+        raise InvalidInput("Duplicate tag keys found. Please note that Tag keys are case insensitive.")
+    check_quota("Tags", pairs, TAGS_MAX)
+    return dict(pairs)
+
+
 def requested_tags(call: Call) -> Context:
     """The condition keys for the tags that a call sets."""
-    tags = call.tags()
-    return {**of_tags("aws:requesttag/", tags), "aws:tagkeys": tuple(tags)}
+    return of_requested_tags(call.tags())
 
 
 def keys_of_entity(entity: Entity | None) -> Context:

@@ -3,6 +3,7 @@
 As in AWS, a bucket's policy counts only if the call brings it along. `Reason` in each result is our addition.
 """
 
+import re
 from dataclasses import replace
 from functools import partial
 from itertools import product
@@ -15,7 +16,7 @@ from impl.access.iam import principals
 from impl.access.iam.errors import InvalidInput, NoSuchEntity
 from impl.access.iam.records import Group, Role, User
 from impl.access.policy import Decision, Policy, parse, parse_identity
-from impl.access.policy_conditions import Context
+from impl.access.policy_conditions import Context, RequestProperties
 from impl.access.principal import BOUNDARY, Limit, Principal
 from impl.api.iam.call import Call, check_quota, parsed
 from impl.api.iam.wire import Result
@@ -41,9 +42,12 @@ def simulate(call: Call) -> Result:
     policy = parsed(parse, document.encode(), bucket) if document else None
     protection = Protection(parameters.text("ResourceOwner", own) == own, policy)
     cases = ((f"{number:04d}", case) for number, case in enumerate(product(actions, resources)))
-    known = {**principal.context, **_context(call)}
+    given = {} if protection.is_own else _of_owner(parameters.text("ResourceOwner"))
+    known = {**principal.context, **given, **_context(call)}
     _check_work([*principal.all_policies, *filter(None, [policy])], len(actions) * len(resources), known)
-    return call.page("EvaluationResults", cases, partial(_result, principal, protection, known))
+    properties = RequestProperties(call.properties.at_ms, call.properties.region, connection=None)
+    result_of = partial(_result, replace(principal, context=known), protection, properties)
+    return call.page("EvaluationResults", cases, result_of)
 
 
 def context_keys(call: Call) -> Result:
@@ -76,6 +80,12 @@ def _policies(call: Call, name: str) -> tuple[Policy, ...]:
     return tuple(parsed(parse_identity, text, f"{name}.{number}") for number, text in enumerate(documents, 1))
 
 
+def _of_owner(arn: str) -> Context:
+    if (match := re.fullmatch(r"arn:aws:iam::([0-9]{12}):root", arn)) is None:
+        raise InvalidInput(f"ResourceOwner is {arn[:200]}; use arn:aws:iam::ACCOUNT:root")
+    return dict.fromkeys(("aws:resourceaccount", "s3:resourceaccount"), match[1])
+
+
 def _context(call: Call) -> Context:
     known: dict[str, str | tuple[str, ...]] = {}
     for member in call.parameters.members("ContextEntries", ".ContextKeyName"):
@@ -85,9 +95,11 @@ def _context(call: Call) -> Context:
     return known
 
 
-def _result(principal: Principal, protection: Protection, known: Context, case: tuple[str, str]) -> Result:
+def _result(
+    principal: Principal, protection: Protection, properties: RequestProperties, case: tuple[str, str]
+) -> Result:
     action, resource = case
-    request = request_of(principal, action, resource, known)
+    request = request_of(principal, action, resource, principal.account, properties)
     verdict = evaluate(principal, request, protection if is_own(principal, action) else Protection(is_own=False))
     tested = {key for policy in principal.all_policies for statement in policy.about(action) for key in statement.keys}
     by_boundary = [policy.decide(request) for limit in principal.limits for policy in limit.policies]
@@ -97,7 +109,7 @@ def _result(principal: Principal, protection: Protection, known: Context, case: 
         "EvalResourceName": resource,
         "EvalDecision": verdict.outcome,
         "MatchedStatements": [] if verdict.policy is None else [{"SourcePolicyId": verdict.policy.label}],
-        "MissingContextValues": sorted(key for key in tested if key.lower() not in known),
+        "MissingContextValues": sorted(key for key in tested if key.lower() not in request.context),
         "PermissionsBoundaryDecisionDetail": boundary,
         "Reason": verdict.reason,
     }

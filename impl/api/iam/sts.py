@@ -9,7 +9,8 @@ import msgspec
 from msgspec.structs import replace
 
 from impl.access.arns import account_id, sts_arn
-from impl.access.authorizer import context_of, not_authorized, request_of
+from impl.access.authorizer import not_authorized, request_of
+from impl.access.condition_keys import SESSION_CLAIMS
 from impl.access.denials import open_reference
 from impl.access.errors import AccessDenied
 from impl.access.evaluator import Protection, evaluate
@@ -17,7 +18,6 @@ from impl.access.iam.account import Account, account_id_in
 from impl.access.iam.directory import Directory
 from impl.access.iam.errors import (
     InvalidAuthorizationMessageException,
-    InvalidInput,
     MalformedPolicyDocument,
     ValidationError,
 )
@@ -25,11 +25,12 @@ from impl.access.iam.principals import named_session
 from impl.access.iam.records import ManagedPolicy, Role
 from impl.access.iam.sessions import Reference, Session, SessionPolicies
 from impl.access.policy import or_deny_all, parse_trust
-from impl.access.policy_conditions import Context
+from impl.access.policy_conditions import Context, of_requested_tags
 from impl.access.principal import Principal
 from impl.api.iam.call import Call, check_quota, keys_of_entity, requested_tags
 from impl.api.iam.keys import limiting_policy
 from impl.api.iam.policies import ATTACHED_MAX
+from impl.api.iam.session_attributes import SOURCE_IDENTITY, SessionAttributes
 from impl.api.iam.wire import Result, date
 from impl.errors import BadSeal, KeyUnavailable
 
@@ -40,10 +41,7 @@ HOUR_S: Final = 3600
 SESSION_S_MIN: Final = 900
 CHAIN_MAX: Final = 8
 """How many roles a session may have assumed, one after the other."""
-CLAIMS_KEPT: Final = (":sub", ":aud", ":email", ":preferred_username", ":groups")
-"""The claims that the role's own policies see during the session; its trust policy sees all."""
 _ROLE_ARN: Final = re.compile(r"arn:aws:iam::([0-9]{12}):role/.+")
-_SOURCE_IDENTITY: Final = "aws:sourceidentity"
 
 
 class Sts:
@@ -102,22 +100,11 @@ class Sts:
         """AssumeRole. The trust policy binds root keys, too."""
         parameters, earlier = call.parameters, await self._directory.session_of(call.identity)
         account = await self._account_of_role(call)
-        source = parameters.text("SourceIdentity", str(earlier.context.get(_SOURCE_IDENTITY, "")))
-        if source != earlier.context.get(_SOURCE_IDENTITY, source):
-            raise ValidationError("The source identity of a session cannot be changed.")
-        tags, transitive = _session_tags(call, earlier)
-        known = {
-            **requested_tags(call),
-            "sts:externalid": parameters.text("ExternalId", "") or (),
-            "sts:sourceidentity": source or (),
-            "sts:transitivetagkeys": transitive,
-        }
-        also = [action for action, used in (("sts:TagSession", tags), ("sts:SetSourceIdentity", source)) if used]
-        role = _trusting(call, account, dataclasses.replace(call.identity.principal, is_root=False), known, also)
-        session = replace(
-            earlier, tags=tags, transitive=transitive, context={_SOURCE_IDENTITY: source} if source else {}
-        )
-        return {**await self._assume(call, account, role, session), "SourceIdentity": source or None}
+        requested = SessionAttributes.of_call(call)
+        session = requested.applied_to(earlier)
+        known = {**of_requested_tags(requested.tags), "sts:externalid": parameters.text("ExternalId", "") or ()}
+        role = _trusting(call, account, dataclasses.replace(call.identity.principal, is_root=False), known, session)
+        return await self._assume(call, account, role, session)
 
     async def assume_role_with_web_identity(self, call: Call) -> Result:
         """AssumeRoleWithWebIdentity, which needs no key."""
@@ -125,10 +112,11 @@ class Sts:
         web = await self._issuers.verify(call.parameters.text("WebIdentityToken"), account)
         arn = account.arn(web.provider)
         caller = Principal("", f"{web.provider.name}:{web.subject}", frozenset({f"Federated {arn}"}), web.claims)
-        role = _trusting(call, account, caller, {}, [])
-        kept = {key: value for key, value in web.claims.items() if key.endswith(CLAIMS_KEPT)}
         provider = Reference(account.name, web.provider.name, web.provider.unique_id)
-        session = Session(provider=provider, context={**kept, "aws:federatedprovider": arn})
+        session = web.attributes.applied_to(Session(provider=provider))
+        role = _trusting(call, account, caller, of_requested_tags(session.tags), session)
+        kept = {key: value for key, value in web.claims.items() if key.rpartition(":")[2] in SESSION_CLAIMS}
+        session = replace(session, context={**session.context, **kept, "aws:federatedprovider": arn})
         assumed = await self._assume(call, account, role, session)
         return {**assumed, "SubjectFromWebIdentityToken": web.subject, "Provider": arn, "Audience": web.audience}
 
@@ -161,7 +149,8 @@ class Sts:
         check_quota("RolesPerSession", session.roles, CHAIN_MAX)
         arn, unique_id = named_session(account.name, session)
         user = {"Arn": arn, "AssumedRoleId": unique_id}
-        return {**await self._issue(call, account, session, duration_s), "AssumedRoleUser": user}
+        issued = await self._issue(call, account, session, duration_s)
+        return {**issued, "AssumedRoleUser": user, "SourceIdentity": session.context.get(SOURCE_IDENTITY)}
 
     async def _issue(self, call: Call, account: Account, session: Session, duration_s: int) -> Result:
         session = replace(session, issued_by=call.action, issued_s=call.now_s)
@@ -170,21 +159,25 @@ class Sts:
         return {"Credentials": {**keys, "Expiration": date(issued.expires_s)}}
 
 
-def _trusting(call: Call, account: Account, caller: Principal, more: Context, also: list[str]) -> Role:
-    """The requested role, if the caller may assume it. A role that does not exist trusts nobody."""
+def _trusting(call: Call, account: Account, caller: Principal, more: Context, session: Session) -> Role:
+    """The requested role, if the caller may assume it for this session. A role that does not exist trusts nobody."""
     arn = call.parameters.text("RoleArn")
     role = account.at(Role, arn)
     trust = None if role is None else or_deny_all(parse_trust, role.trust, "the role's trust policy")
+    source = session.context.get(SOURCE_IDENTITY, ())
     known = {
-        **context_of(caller, account.name, call.properties),
         **keys_of_entity(role),
         **more,
         "sts:rolesessionname": call.parameters.text("RoleSessionName"),
         "sts:durationseconds": call.parameters.text("DurationSeconds", str(HOUR_S)),
+        "sts:sourceidentity": source,
+        "sts:transitivetagkeys": session.transitive,
     }
+    properties = call.properties.with_parameters(known)
+    also = [action for action, used in (("sts:TagSession", session.tags), ("sts:SetSourceIdentity", source)) if used]
     protection = Protection(caller.account == account.name, trust, must_allow=True)
     for action in (call.action, *also):
-        if not (verdict := evaluate(caller, request_of(caller, action, arn, known), protection)):
+        if not (verdict := evaluate(caller, request_of(caller, action, arn, account.name, properties), protection)):
             raise not_authorized(caller, account.name, verdict)
     assert role is not None
     return role
@@ -197,16 +190,6 @@ def _limits(call: Call, account: Account) -> tuple[SessionPolicies, ...]:
         if account.at(ManagedPolicy, arn) is None:
             raise MalformedPolicyDocument(f"The session policy {arn} does not exist in the session's account.")
     return (SessionPolicies(document, arns),) if document or arns else ()
-
-
-def _session_tags(call: Call, earlier: Session) -> tuple[dict[str, str], tuple[str, ...]]:
-    """The tags of a role's session, and the keys of those that pass on to the next role."""
-    added, passing = call.tags(), call.parameters.texts("TransitiveTagKeys")
-    if not set(passing) <= added.keys():
-        raise InvalidInput("The specified transitive tag key must be included in the requested tags.")
-    if {key.lower() for key in added} & {key.lower() for key in earlier.transitive}:
-        raise InvalidInput("A transitive tag of the calling session cannot be set again.")
-    return {key: earlier.tags[key] for key in earlier.transitive} | added, (*earlier.transitive, *passing)
 
 
 def _token_duration_s(call: Call) -> int:

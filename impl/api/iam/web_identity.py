@@ -17,6 +17,7 @@ from impl.access.iam.records import Provider
 from impl.access.policy_conditions import Context
 from impl.access.settings import is_secure
 from impl.api.iam.call import provider_name
+from impl.api.iam.session_attributes import SessionAttributes
 from impl.doors import Clock
 
 ALGORITHMS: Final = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA")
@@ -36,6 +37,7 @@ class WebIdentity(msgspec.Struct, frozen=True):
     subject: str
     audience: str
     claims: Context
+    attributes: SessionAttributes
 
 
 class _Published:
@@ -72,7 +74,8 @@ class Issuers:
             raise InvalidIdentityToken(f"The web identity token is not valid: {error}") from None
         audiences = [claims["aud"]] if isinstance(claims["aud"], str) else claims["aud"]
         audience = next(each for each in audiences if each in provider.client_ids)
-        return WebIdentity(provider, claims["sub"], audience, _as_keys(provider, claims | {"aud": audience}))
+        keys = _as_keys(provider, claims | {"aud": audience})
+        return WebIdentity(provider, claims["sub"], audience, keys, SessionAttributes.of_claims(claims))
 
     async def _key(self, url: str, key_id: str | None) -> jwt.PyJWK:
         published = self._published[url]

@@ -44,6 +44,8 @@ _FORMS: Final = {
         "ThumbprintList": "[0-9A-Fa-f]{40}",
         "ClientID ClientIDList Url": "[!-~]{1,255}",
         "ActionNames": "[!-~]{3,128}",
+        "AssignmentStatus": "Assigned|Unassigned|Any",
+        "ContextKeyType": "(string|numeric|boolean|ip|binary|date)(List)?",
         "ContextKeyValues": ".{0,2048}",
         f"{_DOCUMENTS} ResourcePolicy WebIdentityToken": "(?s).{1,20480}",
     }.items()
@@ -83,10 +85,7 @@ class Parameters:
             if default is None:
                 raise ValidationError(f"The parameter {name} is required.")
             return default
-        form = _FORMS.get(re.sub(r"\.member\.\d+$", "", name).rpartition(".")[2], _ANY_OTHER)
-        if not re.fullmatch(form, self._given[name]):
-            raise ValidationError(f"The value {self._given[name][:64]!r} of {name} must match the pattern {form}")
-        return self._given[name]
+        return checked(name, self._given[name])
 
     def number(self, name: str, default: int, low: int, high: int) -> int:
         """A whole number between `low` and `high`."""
@@ -113,6 +112,14 @@ class Parameters:
         """No parameter is accepted and ignored, since it may be a restriction."""
         if unread := sorted(self._given.keys() - self._read):
             raise ValidationError(f"The parameter {unread[0][:80]} is not offered for this action; nothing was done.")
+
+
+def checked(name: str, value: str) -> str:
+    """The value, if a parameter of this name may have it. Raises ValidationError."""
+    form = _FORMS.get(re.sub(r"\.member\.\d+$", "", name).rpartition(".")[2], _ANY_OTHER)
+    if not re.fullmatch(form, value):
+        raise ValidationError(f"The value {value[:64]!r} of {name} must match the pattern {form}")
+    return value
 
 
 def date(at_s: int) -> str:

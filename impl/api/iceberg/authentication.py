@@ -9,11 +9,11 @@ from contextlib import suppress
 from typing import Final
 from urllib.parse import parse_qsl, unquote
 
-from impl.access.auth import AuthKind, Verifier
-from impl.access.credentials import ANONYMOUS, Identity
+from impl.access.auth import AuthKind, Payload, PayloadKind, Verified, Verifier
+from impl.access.credentials import ANONYMOUS
 from impl.access.errors import S3Error
 from impl.access.policy_conditions import RequestProperties
-from impl.api.guard import check_body, seen_by_policies
+from impl.api.guard import check_body
 from impl.api.http.exchange import Answer, Request, json_answer
 from impl.api.iceberg.catalog.warehouse import Catalog
 from impl.api.iceberg.errors import NotAuthorized
@@ -21,6 +21,7 @@ from impl.api.iceberg.operations.delegation import LIFETIME_S, NO_STORE
 from impl.errors import BadSeal
 
 _PURPOSE: Final = "catalog token"
+_UNSIGNED: Final = Payload(PayloadKind.UNSIGNED)
 _MARK: Final = "catalog-"
 
 
@@ -36,15 +37,13 @@ class Authentication:
         """Set the request's identity, and return what policies may know of it. Raises NotAuthorized, RateLimited."""
         now_s = self._catalog.clock.now_ms() // 1000
         try:
-            identity, kind = await self._sender(request, content, now_s)
+            verified = await self._sender(request, content, now_s)
         except (S3Error, BadSeal) as error:
             if not self._catalog.is_open:
                 raise NotAuthorized(f"the credentials are not valid: {error}") from None
-            identity, kind = ANONYMOUS, AuthKind.ANONYMOUS
-        request.signed_by(identity)
-        return RequestProperties(
-            request.source_ip, request.is_tls, now_s, seen_by_policies(request), {}, kind.value or None
-        )
+            verified = Verified(ANONYMOUS, AuthKind.ANONYMOUS, _UNSIGNED)
+        request.signed_by(verified.identity)
+        return request.properties(now_s * 1000, self._catalog.region, verified.signature)
 
     async def issue_token(self, request: Request, content: bytes) -> Answer:
         """The token endpoint. Java's client renews a token by an exchange; that, too, needs the secret."""
@@ -64,17 +63,17 @@ class Authentication:
             200, token | {"issued_token_type": "urn:ietf:params:oauth:token-type:access_token"}, (NO_STORE,)
         )
 
-    async def _sender(self, request: Request, content: bytes, now_s: int) -> tuple[Identity, AuthKind]:
+    async def _sender(self, request: Request, content: bytes, now_s: int) -> Verified:
         scheme, _, proof = (request.header(b"authorization") or "").partition(" ")
         sent = request.method, request.path, request.query, request.headers
         if scheme.lower() == "bearer" and proof.startswith(f"{_MARK}amk"):
             key_id, token = self._directory.keys.open(proof.removeprefix(_MARK), _PURPOSE).decode().split()
-            return (await self._directory.credential(key_id, token)).identity, AuthKind.BEARER
+            return Verified((await self._directory.credential(key_id, token)).identity, AuthKind.BEARER, _UNSIGNED)
         if "/aws4_request" in proof and "/s3/aws4_request" not in proof:
-            return await self._verifier.verify_rest(*sent, content, now_s), AuthKind.HEADER
+            return await self._verifier.verify_rest(*sent, content, now_s)
         verified, request.body = await self._verifier.verify(*sent, now_s), content
         check_body(request, verified.payload)
-        return verified.identity, verified.kind
+        return verified
 
 
 def _client_of(request: Request, form: dict[str, str]) -> tuple[str, str]:

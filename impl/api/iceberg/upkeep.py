@@ -7,7 +7,7 @@ import structlog
 from msgspec.structs import replace
 
 from impl.access.credentials import ANONYMOUS
-from impl.access.policy_conditions import RequestProperties
+from impl.access.policy_conditions import BACKGROUND, RequestProperties
 from impl.api.iceberg.catalog.entries import Entry, Schedule
 from impl.api.iceberg.catalog.resources import Resource
 from impl.api.iceberg.catalog.store import RECORDS, START, Transaction
@@ -51,7 +51,7 @@ async def _visit(catalog: Catalog, path: str, head: Head) -> None:
 
 async def _warehouse_of(catalog: Catalog, path: str) -> Warehouse | None:
     """None if its bucket was deleted."""
-    properties = RequestProperties("127.0.0.1", True, catalog.clock.now_ms() // 1000, {}, {})
+    properties = RequestProperties(catalog.clock.now_ms(), catalog.region, BACKGROUND)
     try:
         warehouse = await catalog.open(path.removeprefix(START).partition("/")[0], ANONYMOUS, properties)
     except NoSuchWarehouse:

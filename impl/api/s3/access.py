@@ -13,20 +13,20 @@ import msgspec
 from impl.access.actions import action_on
 from impl.access.arns import resource_of
 from impl.access.authorizer import NEW_OBJECT, Authorizer, check_owner, require
-from impl.access.policy_conditions import REQUESTED_TAG
+from impl.access.condition_keys import FROM_UPLOAD, REQUESTED_TAG
 from impl.api.node_face import Listing, ObjectNode
-from impl.api.s3 import versions
+from impl.api.s3 import policy_parameters, versions
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.call import Call, object_path
-from impl.api.s3.wire import acls, metadata, xml_requests
+from impl.api.s3.object.upload_registers import UploadRegisters
+from impl.api.s3.wire import acls, control, metadata, xml_requests
 from impl.api.s3.wire.errors import AccessDenied, InvalidRequest, NoSuchKey, NoSuchVersion, S3Error
 from impl.api.s3.wire.names import CopySource, copy_source
 from impl.api.s3.wire.tags import OBJECT_TAGS_MAX, tags_of_header
-from impl.doors import Clock
 from impl.model import Head
 
 Place = tuple[str, str, str]
-"""Method, level (service, bucket, object), and sub-resource ("" for none)."""
+"""Method, level (service, bucket, object, or control for S3 Control), and sub-resource ("" for none)."""
 
 OF_EACH: Final = "each object"
 """For operations that check each object separately with `Call.may`, such as DeleteObjects."""
@@ -65,7 +65,10 @@ class Deferred(msgspec.Struct, frozen=True):
         seen = head if head is None or version is None else head.at(version)
         if seen is not None and not (seen.deleted and self.version_id is None):
             self.authorizer.require(self.action, self.key, self.version_id, stored=metadata.for_access(seen.attributes))
-        elif not self.authorizer.may("s3:ListBucket"):
+            return
+        try:
+            self.authorizer.require_to_see_absence(self.key)
+        except AccessDenied:  # refuse it exactly as if the object were there
             self.authorizer.require(self.action, self.key, self.version_id)
 
 
@@ -77,20 +80,25 @@ class Admitted(msgspec.Struct, frozen=True):
 
     def masked(self, error: S3Error) -> S3Error:
         """The error to send instead: without the right to list, a missing object must look like a forbidden one."""
+        call = self.call
         if isinstance(error, NoSuchKey | NoSuchVersion):
-            for authorizer in filter(None, (self.call.authorizer, self.call.source)):
-                if not authorizer.may("s3:ListBucket"):
-                    return authorizer.refusal(authorizer.decide("s3:ListBucket"))
+            try:
+                if call.source is not None:
+                    call.source.require_to_see_absence(copy_source(call.headers["x-amz-copy-source"]).key)
+                if call.authorizer is not None and (call.source is None or "if-match" in call.headers):
+                    call.authorizer.require_to_see_absence(call.target.key)
+            except AccessDenied as refusal:
+                return refusal
         return error
 
 
 class Access:
     """Authorises requests. `everybody_may_all` is the configuration's `s3.anonymous`."""
 
-    def __init__(self, node: ObjectNode, buckets: Buckets, clock: Clock, everybody_may_all: bool) -> None:
+    def __init__(self, node: ObjectNode, buckets: Buckets, everybody_may_all: bool) -> None:
         self._node = node
         self._buckets = buckets
-        self._clock = clock
+        self._uploads = UploadRegisters(node)
         self._everybody_may_all = everybody_may_all
 
     async def admit(self, call: Call, action: str) -> Admitted:
@@ -100,19 +108,18 @@ class Access:
         read overrides response headers.
         """
         if action == OF_ANY_KEY:
-            return self._admit_to_account(call)
+            return await self._admit_to_account(call)
         if not self._may_all(call) and call.verified.identity.anonymous and _dresses_up(call):
             raise InvalidRequest("Request specific response headers cannot be used for anonymous GET requests.")
         source = call.headers.get("x-amz-copy-source") if action == _WRITE else None
         named = None if source is None else copy_source(source)
-        authorizer = await self._authorizer(call, call.bucket, named, _OWNER_EXPECTED)
+        authorizer = await self._authorizer(call, call.bucket, _OWNER_EXPECTED)
         call = msgspec.structs.replace(call, authorizer=authorizer)
         if action == OF_EACH:
             if not authorizer.could("s3:DeleteObject", "s3:DeleteObjectVersion"):
                 raise authorizer.refusal(authorizer.decide("s3:DeleteObject", "*"))
             return Admitted(call)
-        if action in (_WRITE, _TAG) and authorizer.tests(REQUESTED_TAG):
-            call = await _with_requested_tags(call, authorizer, action)
+        call = await self._with_all_parameters(call, authorizer, action)
         if action == _WRITE:
             return await self._admit_to_write(call, authorizer, named)
         deferred: tuple[Deferred, ...] = ()
@@ -122,16 +129,44 @@ class Access:
             each.check(await self._node.head(each.path))
         return Admitted(call, deferred)
 
-    def _admit_to_account(self, call: Call) -> Admitted:
+    async def _admit_to_account(self, call: Call) -> Admitted:
         """CreateBucket; and ListBuckets, which shows each caller what it may see."""
         identity, may_all = call.verified.identity, self._may_all(call)
         if identity.anonymous and not may_all:
             raise AccessDenied()
         check_owner(_OWNER_EXPECTED, call.headers.get(_OWNER_EXPECTED), identity.owner)
-        if call.target.bucket is not None and not may_all:
-            for action in _needs_to_create(call):
-                require(identity, action, resource_of(call.bucket), call.properties(self._clock.now_ms()))
+        if call.target.bucket is not None and not may_all and not identity.principal.is_account:
+            call = await _admit_to_create(call)
         return Admitted(msgspec.structs.replace(call, may_all=may_all))
+
+    async def _with_all_parameters(self, call: Call, authorizer: Authorizer, action: str) -> Call:
+        """Give the authorizer the parameters that must be read or parsed first, if a policy tests them."""
+        if action == _WRITE and "uploadId" in call.arguments:
+            return await self._with_upload(call, authorizer) if authorizer.tests(FROM_UPLOAD) else call
+        if action == _WRITE and authorizer.tests(REQUESTED_TAG):
+            is_inherited = "x-amz-copy-source" in call.headers and metadata.takes_tags(call.headers)
+            tags = tags_of_header("" if is_inherited else call.headers.get("x-amz-tagging", ""))
+            authorizer.add_parameters(policy_parameters.of_object_tags(tags))
+        elif action == _TAG and authorizer.tests(REQUESTED_TAG):
+            call = await _with_document(call)
+            tags = xml_requests.tagging(await call.document(), OBJECT_TAGS_MAX)
+            authorizer.add_parameters(policy_parameters.of_object_tags(tags))
+        elif action == "s3:TagResource" and authorizer.tests(("aws:requesttag/", "aws:tagkeys")):
+            call = await _with_document(call)
+            tags = xml_requests.tag_resource(await call.document())
+            authorizer.add_parameters(policy_parameters.of_bucket_tags(tags))
+        elif action == "s3:UntagResource" and authorizer.tests("aws:tagkeys"):
+            authorizer.add_parameters({"aws:tagkeys": control.tag_keys(call.request.query)})
+        return call
+
+    async def _with_upload(self, call: Call, authorizer: Authorizer) -> Call:
+        """Without an upload, the request can only get NoSuchUpload, or the response to the completion it repeats."""
+        upload = await self._uploads.find(call.found, call.key, call.arguments["uploadId"])
+        if upload is None:
+            authorizer.waive(FROM_UPLOAD)
+            return msgspec.structs.replace(call, is_upload_missing=True)
+        authorizer.add_parameters(policy_parameters.of_upload(upload.attributes))
+        return call
 
     async def _admit_to_write(self, call: Call, authorizer: Authorizer, source: CopySource | None) -> Admitted:
         authorizer.require(_WRITE, call.key)
@@ -142,16 +177,15 @@ class Access:
             call = msgspec.structs.replace(call, acl=acl)
         if source is None:
             return Admitted(call)
-        reader = await self._authorizer(call, source.bucket, source, _SOURCE_OWNER_EXPECTED)
+        reader = await self._authorizer(call, source.bucket, _SOURCE_OWNER_EXPECTED)
         deferred = _admit(reader, action_on(_READ, source.version_id), source.key, source.version_id)
         return Admitted(msgspec.structs.replace(call, source=reader), deferred)
 
-    async def _authorizer(self, call: Call, name: str, source: CopySource | None, expected: str) -> Authorizer:
+    async def _authorizer(self, call: Call, name: str, expected: str) -> Authorizer:
         """The authorizer for a bucket. Raises AccessDenied if the header `expected` names another owner."""
         bucket = await self._buckets.require(name)
         check_owner(expected, call.headers.get(expected), bucket.owner)
-        properties = call.properties(self._clock.now_ms(), None if source is None else f"{source.bucket}/{source.key}")
-        return Authorizer(call.verified.identity, bucket, properties, may_all=self._may_all(call))
+        return Authorizer(call.verified.identity, bucket, call.properties, may_all=self._may_all(call))
 
     def _may_all(self, call: Call) -> bool:
         return self._everybody_may_all or call.verified.identity.root
@@ -184,15 +218,19 @@ def _needs_to_create(call: Call) -> Iterator[str]:
         yield from ("s3:PutBucketObjectLockConfiguration", "s3:PutBucketVersioning")
 
 
-async def _with_requested_tags(call: Call, authorizer: Authorizer, action: str) -> Call:
-    """Show the tags that a request sets to the policies that test them."""
-    is_inherited = "x-amz-copy-source" in call.headers and metadata.takes_tags(call.headers)
-    tags = tags_of_header("" if is_inherited else call.headers.get("x-amz-tagging", ""))
-    if action == _TAG:
-        call = msgspec.structs.replace(call, read_ahead=await call.document())
-        tags = xml_requests.tagging(await call.document(), OBJECT_TAGS_MAX)
-    authorizer.learn_tags(tags)
+async def _admit_to_create(call: Call) -> Call:
+    """CreateBucket, whose body has parameters too. Raises AccessDenied, MalformedXML."""
+    call = await _with_document(call)
+    wanted = xml_requests.create_bucket_configuration(await call.document(required=False))
+    parameters = {**policy_parameters.of_bucket_tags(wanted.tags), "s3:locationconstraint": wanted.location or ()}
+    for action in (*_needs_to_create(call), *(["s3:TagResource"] if wanted.tags else [])):
+        require(call.verified.identity, action, resource_of(call.bucket), call.properties.with_parameters(parameters))
     return call
+
+
+async def _with_document(call: Call) -> Call:
+    """The call with its body read. It is not authorised yet, so only a small one is accepted."""
+    return msgspec.structs.replace(call, read_ahead=await call.body().read_all(xml_requests.SMALL_BYTES_MAX))
 
 
 def _admit(authorizer: Authorizer, action: str, key: str | None, version_id: str | None) -> tuple[Deferred, ...]:

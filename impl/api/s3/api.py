@@ -11,12 +11,13 @@ import structlog
 
 from impl.access.auth import Verified, Verifier
 from impl.access.credentials import KeyRing
+from impl.access.policy_conditions import RequestProperties
 from impl.api.encryption.service import Encryption
 from impl.api.http.exchange import Answer, Handler, HeaderPairs, Operation, Request, error_answer
 from impl.api.http.routes import Route
 from impl.api.late_documents import check_again_at_end
 from impl.api.node_face import ObjectNode
-from impl.api.s3 import sequences
+from impl.api.s3 import policy_parameters, sequences
 from impl.api.s3.access import Access, Admitted, Place, checked_view
 from impl.api.s3.bucket.bucket_guard import BucketGuard
 from impl.api.s3.bucket.buckets import Buckets
@@ -37,7 +38,7 @@ from impl.api.s3.object.objects import PUT_BYTES_MAX
 from impl.api.s3.routing import operation_of
 from impl.api.s3.rows import Handlers, Row
 from impl.api.s3.website import Websites
-from impl.api.s3.wire import form_upload, lock_headers
+from impl.api.s3.wire import control, form_upload, lock_headers
 from impl.api.s3.wire.error_answers import answer, error_xml
 from impl.api.s3.wire.errors import AccessDenied, S3Error
 from impl.api.s3.wire.names import Target, bucket_of_host, check_key, decode_path, target
@@ -84,7 +85,7 @@ class S3Api:
         self._buckets = Buckets(node, clock, settings.region, self._verifier.keys, writers)
         self._websites = Websites(self._buckets, settings.website_domains, self._answer)
         self._cross_origin = CrossOrigin(self._buckets, lambda request: self._target_of(request).bucket)
-        self._access = Access(node, self._buckets, clock, settings.anonymous)
+        self._access = Access(node, self._buckets, settings.anonymous)
         self._keys = ObjectKeys(encryption or Encryption.without_keys(node), settings.customer_keys_without_tls)
         self._logs = AccessLogs(self._buckets, self._keys.encryption, clock, self._target_of)
         self.upload_meter = UploadMeter()
@@ -104,8 +105,10 @@ class S3Api:
 
     def _target_of(self, request: Request) -> Target:
         host = request.header(b"host") or ""
-        if site := self._websites.bucket_of(host):
+        if self._settings.website_domains and (site := self._websites.bucket_of(host)):
             return Target(site, decode_path(request.path[1:]) or None)
+        if control.is_request(request.path, request.headers):
+            return control.target(request.path)
         return target(host, request.path, self._settings.domains)
 
     async def handle(self, request: Request) -> Answer:
@@ -170,7 +173,10 @@ class S3Api:
         if reply.status in (204, 304):
             return Answer(reply.status, headers)
         resource = unquote(request.path.encode("latin-1"), errors="replace") if request.path else ""
-        return xml_answer(error_xml(error, resource, request.request_id, self._node.node_id), headers, reply.status)
+        document = error_xml(error, resource, request.request_id, self._node.node_id)
+        if control.is_request(request.path, request.headers):
+            document = control.error_response(document)
+        return xml_answer(document, headers, reply.status)
 
     async def _answer(self, request: Request) -> Answer:
         headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in request.headers.items()}
@@ -179,20 +185,22 @@ class S3Api:
             return await self._cross_origin.preflight(request)
         if self._settings.website_domains and (site := self._websites.bucket_of(headers.get("host", ""))):
             return await self._websites.answer(request, site)
-        about = target(headers.get("host", ""), request.path, self._settings.domains)
+        about = self._target_of(request)
         arguments = query_arguments(request.query)
         if about.bucket is None and self._iam is not None and (request.method == "POST" or "Action" in arguments):
             return await self._iam(request)
         headers = moved_to_query(arguments) | headers
         row = operation_of(request, about, headers, arguments)
         request.operation = row.metric
-        if self._settings.domains:
+        if self._settings.domains or row.place[1] == control.LEVEL:
             request.resource = _as_path(about)
         if row.place == FORM:
-            call = await self._form_call(request, about)
+            call = await self._form_call(request, row, about)
         else:
             now_s = self._clock.now_ms() / 1000
-            call = Call(request, about, arguments, headers, await self._verified(request, now_s))
+            verified = await self._verified(request, now_s)
+            properties = self._properties(request, row, verified, headers, arguments)
+            call = Call(request, about, arguments, headers, verified, properties)
             if request.body and row.action != "s3:PutObject":
                 check_again_at_end(request, partial(self._verified, request, now_s), self._node)
         request.signed_by(call.verified.identity)
@@ -218,12 +226,14 @@ class S3Api:
         self._require_keys()
         domains = self._settings.domains
         bucket = bucket_of_host(request.header(b"host") or "", domains) if domains else None
-        resource = request.path if bucket is None else f"/{bucket}{request.path}"
+        resource: str | None = request.path if bucket is None else f"/{bucket}{request.path}"
+        if control.is_request(request.path, request.headers):
+            resource = None  # Signature Version 2 would not cover tagKeys
         return await self._verifier.verify(
             request.method, request.path, request.query, request.headers, now_s, resource
         )
 
-    async def _form_call(self, request: Request, about: Target) -> Call:
+    async def _form_call(self, request: Request, row: Row, about: Target) -> Call:
         """The call for a form upload: with the form's key, its fields as headers, and the signer of its policy."""
         assert about.bucket is not None
         self._require_keys()
@@ -231,7 +241,14 @@ class S3Api:
         form = await form_upload.begin(request, self._verifier, about.bucket, PUT_BYTES_MAX, now_s)
         about = Target(about.bucket, check_key(form.form.key))
         request.resource = _as_path(about)
-        return Call(request, about, {}, form.headers, form.verified, form=form)
+        properties = self._properties(request, row, form.verified, form.headers, {})
+        return Call(request, about, {}, form.headers, form.verified, properties, form=form)
+
+    def _properties(
+        self, request: Request, row: Row, verified: Verified, headers: dict[str, str], arguments: dict[str, str]
+    ) -> RequestProperties:
+        parameters = policy_parameters.of_request(row.name, row.inputs.honoured, headers, arguments)
+        return request.properties(self._clock.now_ms(), self._settings.region, verified.signature, parameters)
 
     async def _with_lock_document(self, call: Call, row: Row) -> Call:
         """The call with the lock in its body. As elsewhere, a denial or a bad header counts before a bad body."""

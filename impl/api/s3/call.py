@@ -48,6 +48,7 @@ class Call(msgspec.Struct, frozen=True):
     arguments: dict[str, str]
     headers: dict[str, str]
     verified: Verified
+    properties: RequestProperties
     authorizer: Authorizer | None = None
     may_all: bool = False
     form: FormUpload | None = None
@@ -56,6 +57,8 @@ class Call(msgspec.Struct, frozen=True):
     """The ACL of the object that the request writes."""
     read_ahead: bytes | None = None
     """The body, if access control had to read it."""
+    is_upload_missing: bool = False
+    """Whether access control found no multipart upload. Then the request is not authorised to write to one."""
     stamp: Stamp | None = None
     """Set if another cluster replicates this change."""
     data_key: DataKey | None = None
@@ -72,13 +75,6 @@ class Call(msgspec.Struct, frozen=True):
         if self.authorizer is None:
             raise AccessDenied()
         self.authorizer.require(action, key, version_id, if_match)
-
-    def properties(self, now_ms: int, copy_source: str | None = None) -> RequestProperties:
-        """What the conditions of policies can test."""
-        request, kind = self.request, self.verified.kind.value or None
-        return RequestProperties(
-            request.source_ip, request.is_tls, now_ms // 1000, self.headers, self.arguments, kind, copy_source
-        )
 
     def may(self, action: str, key: str, version_id: str | None = None) -> bool:
         """May the requester do this to an object of the bucket?"""
@@ -134,7 +130,8 @@ class Call(msgspec.Struct, frozen=True):
 
     async def document(self, required: bool = True, is_described: bool = True) -> bytes:
         """The whole of a small body. Raises MissingRequestBody if it is required but empty."""
-        body = self.read_ahead or await self.body(is_described=is_described).read_all(XML_BYTES_MAX)
+        if (body := self.read_ahead) is None:
+            body = await self.body(is_described=is_described).read_all(XML_BYTES_MAX)
         if required and not body:
             raise MissingRequestBody()
         return body

@@ -12,6 +12,7 @@ from impl.api.s3.call import Call, xml_answer
 from impl.api.s3.rows import Handle, Handlers, Row, row
 from impl.api.s3.rule_operations import RULE_ROWS
 from impl.api.s3.wire import errors, sse, xml
+from impl.api.s3.wire.control import ACCOUNT_ID
 from impl.api.s3.wire.errors import S3Error
 from impl.api.s3.wire.lock_headers import BYPASS
 from impl.api.s3.wishes import (
@@ -73,6 +74,8 @@ _STORED: Final = (
 """Headers that are stored with an object and returned with it."""
 _PAGE: Final = "?prefix ?delimiter ?encoding-type"
 _KEY: Final = " ".join(sse.CUSTOMER)
+_REPEATED: Final = " ".join(sse.OF_WRITES)
+"""minio-go repeats all encryption headers of an upload in its later requests. They must agree with the upload."""
 _READ: Final = (
     "if-match if-none-match if-modified-since if-unmodified-since if-range range ?versionId ?partNumber "
     "x-amz-checksum-mode ?response-cache-control ?response-content-disposition ?response-content-encoding "
@@ -259,6 +262,10 @@ ROWS: Final = (
         lambda on: on.configuration.delete_tagging,
         needs="s3:PutBucketTagging",
     ),
+    # -- S3 Control
+    row("ListTagsForResource", "GET control", lambda on: on.configuration.resource_tags, ACCOUNT_ID),
+    row("TagResource", "POST control", lambda on: on.configuration.tag, f"{ACCOUNT_ID} Tags/Tag/Key Tags/Tag/Value"),
+    row("UntagResource", "DELETE control", lambda on: on.configuration.untag, f"{ACCOUNT_ID} ?tagKeys"),
     # -- configurations that S3 has and this server does not
     *_none_of("Analytics", "analytics", "ListBucketAnalyticsConfigurationResult"),
     *_none_of("IntelligentTiering", "intelligent-tiering", "ListBucketIntelligentTieringConfigurationsOutput"),
@@ -350,7 +357,7 @@ ROWS: Final = (
         "UploadPart",
         "PUT object uploadId",
         lambda on: on.multipart.upload_part,
-        f"body content-length ?partNumber ?uploadId {_KEY}",
+        f"body content-length ?partNumber ?uploadId {_REPEATED}",
         refuses=(OTHER_CHECKSUMS,),
         needs="s3:PutObject",
     ),
@@ -358,7 +365,7 @@ ROWS: Final = (
         "UploadPartCopy",
         "PUT object uploadId",
         lambda on: on.multipart.copy_part,
-        f"?partNumber ?uploadId {_SOURCE} x-amz-copy-source-range {_KEY}",
+        f"?partNumber ?uploadId {_SOURCE} x-amz-copy-source-range {_REPEATED}",
         given="x-amz-copy-source",
         needs="s3:PutObject",
     ),
@@ -366,7 +373,7 @@ ROWS: Final = (
         "CompleteMultipartUpload",
         "POST object uploadId",
         lambda on: on.multipart.complete,
-        f"{_PART} ?uploadId x-amz-checksum-type x-amz-mp-object-size if-match if-none-match {_KEY}",
+        f"{_PART} ?uploadId x-amz-checksum-type x-amz-mp-object-size if-match if-none-match {_REPEATED}",
         refuses=(OTHER_CHECKSUMS, OTHER_PART_CHECKSUMS),
         needs="s3:PutObject",
     ),

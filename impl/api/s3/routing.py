@@ -8,6 +8,7 @@ from impl.api.s3.access import Place
 from impl.api.s3.call import bare_names
 from impl.api.s3.operations import ROWS
 from impl.api.s3.rows import Row
+from impl.api.s3.wire import control
 from impl.api.s3.wire.errors import MethodNotAllowed, NotImplementedByS3
 from impl.api.s3.wire.names import Target
 
@@ -36,6 +37,8 @@ def operation_of(request: Request, about: Target, headers: Mapping[str, str], ar
 
 def _place(request: Request, about: Target, arguments: Mapping[str, str]) -> Place:
     level = "service" if about.bucket is None else "bucket" if about.key is None else "object"
+    if control.is_request(request.path, request.headers):
+        level = control.LEVEL
     given = sorted((arguments.keys() & SUB_RESOURCES) | bare_names(request.query))
     named = [name for name in given if name not in _NOT_ALONE]
     sub_resource = named[0] if named else ""

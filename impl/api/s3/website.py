@@ -117,7 +117,7 @@ class _Visit:
         visit = self._request
         headers = {name: visit.headers[name] for name in (*_FOR_POLICIES, *passed) if name in visit.headers}
         request = Request(method, f"/{self._bucket}/{quote(key)}", "", headers, visit.request_id)
-        request.source_ip, request.is_tls = visit.source_ip, visit.is_tls
+        request.source_ip, request.is_tls, request.tls_version = visit.source_ip, visit.is_tls, visit.tls_version
         return await self._s3(request)
 
 

@@ -10,7 +10,6 @@ from typing import Final, Generic, TypeVar
 import msgspec
 
 from impl.access.iam.sessions import Session
-from impl.access.policy_conditions import RequestProperties
 from impl.api.http.exchange import Request
 from impl.api.iceberg.catalog.entries import Name, encoded
 from impl.api.iceberg.catalog.files import Files
@@ -153,7 +152,7 @@ class Registry:
 
     async def warehouse(self, bucket: str, key: Session, request: Request) -> Warehouse:
         """A bucket as a key's holder may use it from where the request comes."""
-        properties = RequestProperties(request.source_ip, request.is_tls, self.catalog.clock.now_ms() // 1000, {}, {})
+        properties = request.properties(self.catalog.clock.now_ms(), self.catalog.region)
         return await self.catalog.open(bucket, await self.catalog.holder_of(key), properties)
 
     async def open(self, table: SharedTable, request: Request) -> tuple[Files, str]:

@@ -9,7 +9,7 @@ from impl.access.authorizer import decide
 from impl.access.credentials import Credential, Credentials, Identity, KeyRing
 from impl.access.iam.account import Account
 from impl.access.iam.directory import Directory
-from impl.access.policy_conditions import RequestProperties
+from impl.access.policy_conditions import Connection, RequestProperties
 from impl.access.tests.policies import S3, Statement, document
 from impl.api.iam.api import SERVICES, IamApi
 from impl.api.iam.call import Call
@@ -19,7 +19,7 @@ from impl.doors import RealClock, RealRandom
 from impl.keys.tests.rig import keys_of
 
 OWNER = Identity("AKIAOWNER", "acme")
-PROPERTIES = RequestProperties("192.0.2.1", True, 0, {}, {})
+PROPERTIES = RequestProperties(0, "us-east-1", Connection("192.0.2.1", True))
 ISSUER = "https://issuer.example"
 
 

@@ -11,7 +11,7 @@
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from impl.access.authorizer import context_of, not_authorized, request_of
+from impl.access.authorizer import not_authorized, request_of
 from impl.access.evaluator import Protection, Verdict, evaluate
 from impl.access.policy import Policy
 from impl.access.policy_conditions import of_tags
@@ -157,11 +157,9 @@ class Resource:
 
     def _by_catalog(self, action: str) -> Verdict:
         bucket, principal, policy = self.warehouse.bucket, self.warehouse.identity.principal, self._policy
-        known = {
-            **context_of(principal, bucket.owner, self.warehouse.properties),
-            **of_tags("aws:resourcetag/", self.tags),
-        }
-        request = request_of(principal, f"iceberg:{action}", policies.arn_of(bucket.name, self.name), known)
+        properties = self.warehouse.properties.with_parameters(of_tags("aws:resourcetag/", self.tags))
+        arn = policies.arn_of(bucket.name, self.name)
+        request = request_of(principal, f"iceberg:{action}", arn, bucket.owner, properties)
         is_blocked = policy is not None and bucket.blocked.restrict_public_buckets and policy.is_public
         is_own = principal.account == bucket.owner != ""
         return evaluate(principal, request, Protection(is_own, policy, only_denies=is_blocked))

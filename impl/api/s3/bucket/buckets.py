@@ -183,7 +183,8 @@ class Buckets:
 
     def _shown_to(self, call: Call) -> Callable[[Bucket], bool]:
         """Which buckets a caller sees. Without s3:ListAllMyBuckets, those that its own policies let it list."""
-        identity, properties = call.verified.identity, call.properties(self._clock.now_ms())
+        identity = call.verified.identity
+        properties = msgspec.structs.replace(call.properties, parameters={})  # its prefix is not one of keys
         if call.may_all:
             return lambda bucket: True
         verdict = decide(identity, "s3:ListAllMyBuckets", f"{S3_ARN}*", properties)

@@ -10,12 +10,14 @@ from typing import Final
 import msgspec
 
 from impl.access import bucket as registers
-from impl.access.bucket import Bucket
+from impl.access.arns import account_id
+from impl.access.authorizer import check_owner
+from impl.access.bucket import Bucket, Tag
 from impl.api.http.exchange import Answer
 from impl.api.node_face import ObjectNode
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.call import Call, xml_answer
-from impl.api.s3.wire import xml, xml_requests
+from impl.api.s3.wire import control, xml, xml_requests
 from impl.api.s3.wire.cors import check_rules
 from impl.api.s3.wire.errors import (
     InvalidBucketState,
@@ -23,7 +25,7 @@ from impl.api.s3.wire.errors import (
     NoSuchTagSet,
     OperationAborted,
 )
-from impl.api.s3.wire.tags import BUCKET_TAGS_MAX
+from impl.api.s3.wire.tags import BUCKET_TAGS_MAX, check_tags
 from impl.doors import Clock
 from impl.errors import Overloaded
 from impl.model import Stored
@@ -83,6 +85,29 @@ class Configuration:
         """DeleteBucketTagging."""
         return await self.put_documents(call, 204, tags=())
 
+    async def resource_tags(self, call: Call) -> Answer:
+        """ListTagsForResource."""
+        _check_account(call)
+        return xml_answer(xml.resource_tags(call.found.documents.tags))
+
+    async def tag(self, call: Call) -> Answer:
+        """TagResource: adds or replaces some tags, and keeps the others."""
+        added = xml_requests.tag_resource(await call.document())
+        return await self._change_tags(call, tuple(tag.key for tag in added), added)
+
+    async def untag(self, call: Call) -> Answer:
+        """UntagResource."""
+        return await self._change_tags(call, control.tag_keys(call.request.query), ())
+
+    async def _change_tags(self, call: Call, removed: tuple[str, ...], added: tuple[Tag, ...]) -> Answer:
+        def edit(bucket: Bucket) -> Bucket:
+            kept = (tag for tag in bucket.documents.tags if tag.key not in removed)
+            documents = msgspec.structs.replace(bucket.documents, tags=check_tags((*kept, *added), BUCKET_TAGS_MAX))
+            return msgspec.structs.replace(bucket, documents=documents)
+
+        _check_account(call)
+        return await self.changed(call, (removed, added), edit, 204)
+
     async def put_documents(self, call: Call, status: int, **given: object) -> Answer:
         """Replace these fields of the bucket's `Documents`, and answer with this status."""
 
@@ -119,6 +144,12 @@ class Configuration:
                 return Answer(status)
             found = await self._buckets.require(call.bucket)
         raise Overloaded(f"the bucket {call.bucket!r} is being changed too often; try again")
+
+
+def _check_account(call: Call) -> None:
+    """A request to S3 Control names the bucket's account or, as Terraform's always do, the caller's."""
+    if (named := call.headers[control.ACCOUNT_ID]) != account_id(call.verified.identity.owner):
+        check_owner(control.ACCOUNT_ID, named, call.found.owner)
 
 
 def _check_versioning(bucket: Bucket) -> None:

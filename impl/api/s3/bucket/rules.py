@@ -2,9 +2,8 @@
 
 from typing import Final
 
-from impl.access.arns import account_id
+from impl.access.arns import account_id, resource_of
 from impl.access.authorizer import Authorizer, require
-from impl.access.policy_conditions import RequestProperties
 from impl.api.http.exchange import Answer, HeaderPairs
 from impl.api.s3 import documents, wishes
 from impl.api.s3.bucket.buckets import Buckets
@@ -99,7 +98,8 @@ class Rules:
             if call.verified.identity.owner != call.found.owner:
                 raise errors.AccessDenied("Access Denied: only the account that owns the bucket can pass its role")
             role = f"arn:aws:iam::{account_id(call.found.owner)}:role/{wanted.target}"
-            require(call.verified.identity, "iam:PassRole", role, self._properties(call))
+            passed = {"iam:passedtoservice": "s3.amazonaws.com", "iam:associatedresourcearn": resource_of(call.bucket)}
+            require(call.verified.identity, "iam:PassRole", role, call.properties.with_parameters(passed))
         return await self._configuration.put_documents(call, 200, replication=wanted)
 
     async def delete_replication(self, call: Call) -> Answer:
@@ -124,11 +124,8 @@ class Rules:
             raise unfit from None
         if bucket.owner != call.found.owner or (bucket.documents.object_lock and bucket.documents.object_lock.rule):
             raise unfit
-        authorizer = Authorizer(call.verified.identity, bucket, self._properties(call), _may_all(call))
+        authorizer = Authorizer(call.verified.identity, bucket, call.properties, _may_all(call))
         authorizer.require("s3:PutObject", f"{to.target_prefix}*")
-
-    def _properties(self, call: Call) -> RequestProperties:
-        return call.properties(self._buckets.writers.node.quorum_time().latest_ms)
 
 
 def _may_all(call: Call) -> bool:

@@ -14,7 +14,13 @@ from typing import Final, NamedTuple
 import structlog
 from msgspec.structs import replace
 
+from impl.access.acl import LOG_SERVICE
+from impl.access.arns import resource_of
+from impl.access.authorizer import Authorizer
 from impl.access.bucket import Bucket
+from impl.access.credentials import Identity
+from impl.access.policy_conditions import BACKGROUND, RequestProperties
+from impl.access.principal import of_service
 from impl.api.encryption.service import Encryption
 from impl.api.http.body import WholeBody
 from impl.api.http.exchange import Request
@@ -41,6 +47,7 @@ class _Stream(NamedTuple):
     """What the records of one log share."""
 
     owner: str
+    bucket: str
     source: str
     to: LoggingEnabled
     day: int
@@ -104,7 +111,7 @@ class AccessLogs:
         now_ms = self._clock.now_ms()
         line = record(bucket, key, served, now_ms, self._buckets.writers.node.node_id)
         source = f"{bucket.owner or 'anonymous'}/{bucket.region}/{bucket.name}"
-        self._open[_Stream(bucket.owner, source, to, now_ms // DAY_MS)] += line
+        self._open[_Stream(bucket.owner, bucket.name, source, to, now_ms // DAY_MS)] += line
         self._held_bytes += len(line)
         self._held_by_owner[bucket.owner] += len(line)
         self._new_bytes += len(line)
@@ -125,6 +132,7 @@ class AccessLogs:
         bucket = await self._buckets.require(stream.to.target_bucket)
         if bucket.owner != stream.owner:
             raise AccessDenied(f"the bucket {bucket.name} has another owner now")
+        self._authorize(bucket, path.partition("/")[2], stream)
         await self._buckets.quotas.reserve(bucket, path, len(body))
         stored, sealed = await self._encryption.store_in(bucket, path, WholeBody(body), 0)
         written = await self._buckets.writers.into(bucket, Origin("access_log", account=stream.owner)).write(
@@ -138,3 +146,16 @@ class AccessLogs:
         )
         if written.outcome != "refused":
             await self._buckets.guard.settle(bucket, path, written, self._buckets.writers.outboxes.new_id())
+
+    def _authorize(self, bucket: Bucket, key: str, stream: _Stream) -> None:
+        """Raises AccessDenied if the bucket's policy denies the delivery, or grants the service only other ones.
+
+        A policy need not mention the service: PutBucketLogging has checked that its caller may write there.
+        """
+        service = Identity("", LOG_SERVICE, issued=of_service(LOG_SERVICE, resource_of(stream.bucket), stream.owner))
+        parameters = {"s3:if-none-match": "*", "s3:x-amz-acl": "bucket-owner-full-control"}
+        properties = RequestProperties(self._clock.now_ms(), bucket.region, BACKGROUND, parameters=parameters)
+        authorizer = Authorizer(service, bucket, properties, may_all=False)
+        verdict = authorizer.decide("s3:PutObject", key)
+        if verdict.outcome == "explicitDeny" or (not verdict and authorizer.is_named_by_policy):
+            raise AccessDenied(f"{LOG_SERVICE} may not write to the bucket {bucket.name}: {verdict.reason}")

@@ -8,7 +8,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from impl.api.http.exchange import Answer
-from impl.api.s3 import documents
+from impl.api.s3 import documents, policy_parameters
 from impl.api.s3.call import Call, xml_answer
 from impl.api.s3.object.amendments import Amendments
 from impl.api.s3.object.objects import Objects
@@ -70,17 +70,22 @@ def retention_of(lock: Lock) -> Retention:
 
 
 async def with_document(call: Call) -> Call:
-    """The call with the lock in its body as headers, where the conditions of policies see it. Raises MalformedXML."""
+    """The call with the lock in its body as headers, and as condition keys. Raises MalformedXML."""
     call = replace(call, read_ahead=await call.body().read_all(DOCUMENT_BYTES_MAX))
     if "legal-hold" in call.arguments:
         hold = await documents.read_as(call, LegalHold)
-        return replace(call, headers={**call.headers, lock_headers.HOLD: hold.status})
+        return _with_headers(call, {lock_headers.HOLD: hold.status})
     retention = await documents.read_as(call, Retention, EVENT_RETENTION)
     until = retention.retain_until_date
     if (retention.mode is None) != (until is None):
         raise MalformedXML("A retention has both Mode and RetainUntilDate, or neither.")
     lock = Lock(retention.mode, xml_structs.epoch_ms(until) if until else 0)
-    return replace(call, headers=call.headers | lock_headers.of_retention(lock))
+    return _with_headers(call, lock_headers.of_retention(lock))
+
+
+def _with_headers(call: Call, headers: dict[str, str]) -> Call:
+    properties = call.properties.with_parameters(policy_parameters.of_headers(headers, honoured=headers))
+    return replace(call, headers=call.headers | headers, properties=properties)
 
 
 def check_requested(call: Call, now_ms: int) -> None:

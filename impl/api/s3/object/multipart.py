@@ -15,7 +15,7 @@ from impl.access.bucket import Bucket
 from impl.api import conditions
 from impl.api.http.exchange import Answer
 from impl.api.node_face import Made, ObjectNode
-from impl.api.s3 import documents, versions
+from impl.api.s3 import documents, policy_parameters, versions
 from impl.api.s3.bucket import listing
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.call import Call, number_argument, once_written, owner_of, write_id_of, xml_answer
@@ -54,6 +54,8 @@ from impl.summary import CHECKSUM_TYPE
 OBJECT_BYTES_MAX: Final = 5 * 1024**4
 _PAGE: Final = 1000
 _OWNER: Final = "upload-owner"
+_UPLOAD_ONLY: Final = (_OWNER, policy_parameters.UPLOAD_ATTRIBUTE)
+"""The attributes of an upload that its object does not get."""
 _ANSWERED: Final = " answered "
 _BEGUN: Final = "x-amz-if-match-initiated-time"
 _ABOVE: Final = "\U0010ffff"
@@ -109,6 +111,7 @@ class Multipart:
         upload_id += UPLOAD_ID_END if self._node.is_logged(call.path) else ""
         attributes += lock_headers.of_upload(call.headers)
         attributes += ((_OWNER, call.verified.identity.owner),)
+        attributes += policy_parameters.upload_attributes(call.properties.parameters)
         attributes += upload_checksums.of_kind(kind)
         if (key := (await self._keys.for_write(call)).data_key) is not None:
             attributes += key.envelope.attributes
@@ -225,7 +228,7 @@ class Multipart:
         if call.found.is_versioned:
             head = await self._node.head(call.path)
             versions.check_room(head, len(refs), _with_checksum(write_id, checksum))
-        kept = upload_checksums.without_kind(tuple(pair for pair in upload.attributes if pair[0] != _OWNER))
+        kept = upload_checksums.without_kind(tuple(pair for pair in upload.attributes if pair[0] not in _UPLOAD_ONLY))
         kept += upload_checksums.of_parts(upload_checksums.kind_of(upload), parts)
         kept = await self._keys.completed(kept, zip((part.number for part in listed), sizes, strict=True))
         kept = lock_headers.completed(kept)
@@ -393,9 +396,8 @@ class Multipart:
     async def _upload(self, call: Call) -> Head:
         """The head of the upload's register. Raises NoSuchUpload."""
         upload_id = call.arguments["uploadId"]
-        path = upload_path(call.bucket, call.key, upload_id)
-        head = await self._node.head(path)
-        if head is None or head.deleted or not upload_id.startswith(id_start(call.found.creation_id)):
+        head = None if call.is_upload_missing else await self.registers.find(call.found, call.key, upload_id)
+        if head is None:
             raise NoSuchUpload(UploadId=upload_id[:200])
         return head
 

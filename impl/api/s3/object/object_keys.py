@@ -35,14 +35,17 @@ class ObjectKeys:
 
     async def for_part(self, call: Call, upload: Head) -> Call:
         """The call, with the data key of its upload."""
+        if not call.headers.keys().isdisjoint(sse.MANAGED):
+            envelope = envelope_of(upload.attributes)
+            sse.check_repeated(call.headers, None if envelope is None else envelope.method)
         try:
             return replace(call, data_key=await self.of(call, upload))
         except AccessDenied:
             raise InvalidRequest("The provided encryption parameters did not match the ones used originally.") from None
 
     async def check_if_given(self, call: Call, upload: Head) -> None:
-        """For operations on an upload that need no key: a client's key must still be the right one."""
-        if not call.headers.keys().isdisjoint(sse.CUSTOMER):
+        """For operations on an upload that need no key: encryption headers must still agree with the upload."""
+        if not call.headers.keys().isdisjoint(sse.OF_WRITES):
             await self.for_part(call, upload)
 
     async def of(self, call: Call, head: Head, names: tuple[str, ...] = sse.CUSTOMER) -> DataKey | None:

@@ -12,7 +12,7 @@ from impl.api.encryption.envelope import DataKey
 from impl.api.encryption.streams import Content
 from impl.api.http.exchange import Answer, HeaderPairs
 from impl.api.node_face import ObjectNode, Written
-from impl.api.s3 import versions
+from impl.api.s3 import policy_parameters, versions
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.call import (
     Call,
@@ -331,7 +331,7 @@ def _check_may_copy_tags(call: Call, source: CopySource, head: Head) -> None:
     assert call.authorizer is not None and call.source is not None
     action = action_on("s3:GetObjectTagging", source.version_id)
     call.source.require(action, source.key, source.version_id, stored=metadata.for_access(head.attributes))
-    call.authorizer.learn_tags(metadata.tags_of(head.attributes))
+    call.authorizer.add_parameters(policy_parameters.of_object_tags(metadata.tags_of(head.attributes)))
     for action in ("s3:PutObject", "s3:PutObjectTagging"):
         call.authorizer.require(action, call.key, stored=NEW_OBJECT)
 

@@ -64,6 +64,11 @@ class UploadRegisters:
     def __init__(self, node: ObjectNode) -> None:
         self._node = node
 
+    async def find(self, bucket: Bucket, key: str, upload_id: str) -> Head | None:
+        """The head of an upload's register; None if this bucket has no such upload in progress."""
+        head = await self._node.head(upload_path(bucket.name, key, upload_id))
+        return None if head is None or head.deleted or not upload_id.startswith(id_start(bucket.creation_id)) else head
+
     async def parts(self, upload_id: str) -> dict[int, Head]:
         """The parts of an upload, by number."""
         return {part_number(path): head async for path, head in self._all(f"{UPLOAD_PARTS_START}{upload_id}/")}

@@ -88,7 +88,7 @@ def test_a_form_that_botocore_signed_is_believed(fields: Fields, how: str) -> No
     conditions = exact(fields)
     if how != "dict":
         conditions = [[how, f"${name}", value] for condition in conditions for name, value in condition.items()]
-    assert verified(signed(fields, conditions)) == VerifiedForm(ALICE, SizeRange())
+    assert verified(signed(fields, conditions)) == VerifiedForm(ALICE, SizeRange(), "AWS4-HMAC-SHA256", int(NOW_S))
 
 
 @settings(deadline=None)
@@ -255,7 +255,7 @@ def signed_v2(fields: Mapping[str, str], key: tuple[str, str] = (KEY, SECRET)) -
 @given(st.dictionaries(names, values, max_size=4))
 def test_a_form_of_version_2_may_do_what_its_policy_allows_and_no_more(fields: Fields) -> None:
     right = signed_v2({"key": "k", **fields})
-    assert verified(right) == VerifiedForm(ALICE, SizeRange())
+    assert verified(right) == VerifiedForm(ALICE, SizeRange(), "AWS")
     for changed in ({"key": "other"}, {"acl": "public-read"}):
         with pytest.raises(AccessDenied, match="according to Policy"):
             verified(right | changed)

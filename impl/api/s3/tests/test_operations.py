@@ -6,6 +6,7 @@ from typing import Any
 from urllib.parse import quote
 
 import boto3.session
+import botocore.session
 import pytest
 
 from impl.access.auth.version_2 import SIGNED_ARGUMENTS
@@ -16,6 +17,7 @@ from impl.api.s3.routing import SUB_RESOURCES, operation_of
 from impl.api.s3.rows import Row
 from impl.api.s3.tests.botocore_rig import MODEL, serialised
 from impl.api.s3.tests.face import BUCKET, Face, run
+from impl.api.s3.wire import sse
 from impl.api.s3.wire.errors import S3Error
 from impl.api.s3.wire.names import target
 from impl.api.s3.wishes import EVERYWHERE
@@ -32,12 +34,16 @@ NOT_AWS = {"PostObject"}
 """An operation for browsers, which SDKs do not have."""
 NOT_IN_MODEL = {"if-range"}
 """HTTP headers that AWS's model omits."""
+REPEATED = {name: set(sse.MANAGED) for name in ("UploadPart", "UploadPartCopy", "CompleteMultipartUpload")}
+"""Headers that minio-go sends although the model does not have them."""
+CONTROL = botocore.session.get_session().get_service_model("s3control")
+OF_CONTROL = {"ListTagsForResource", "TagResource", "UntagResource"}
 DOCUMENT = b"<Delete><Object><Key>k</Key></Object></Delete>"
 
 
 def inputs(operation: str, required: bool = False) -> Iterator[str]:
     """The inputs of an operation, named as in `wishes.py`."""
-    shape = MODEL.operation_model(operation).input_shape
+    shape = (CONTROL if operation in OF_CONTROL else MODEL).operation_model(operation).input_shape
     for name, member in shape.members.items() if shape else ():
         if required and name not in shape.required_members:
             continue
@@ -51,6 +57,8 @@ def inputs(operation: str, required: bool = False) -> Iterator[str]:
                 yield f"{wire.lower()}*"
             case "body" if member.type_name == "structure":
                 yield from elements(member)
+            case "body" if member.type_name == "list":
+                yield from (f"{name}/{below}" for below in elements(member))
             case "body":
                 yield "body"
 
@@ -87,7 +95,7 @@ def row_for(operation: str) -> Row | None:
 def test_every_operation_of_the_model_is_served_as_itself_or_refused() -> None:
     served = {name: row.name for name in MODEL.operation_names if (row := row_for(name)) is not None}
     assert {name: row for name, row in served.items() if name != row} == SAME
-    assert {row.name for row in ROWS} - served.keys() == NOT_AWS
+    assert {row.name for row in ROWS} - served.keys() == NOT_AWS | OF_CONTROL
 
 
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row.name)
@@ -101,12 +109,12 @@ def test_every_input_of_an_operation_is_honoured_harmless_or_refused(row: Row) -
     known = set(inputs(row.name))
     refused |= {name for name in known for whole in refused if fnmatchcase(f"{name}/", whole)}
     assert not known - honoured - harmless - refused, "unclassified: say in the operation's row what becomes of these"
-    assert honoured - EVERYWHERE - known <= NOT_IN_MODEL
+    assert honoured - EVERYWHERE - known <= NOT_IN_MODEL | REPEATED.get(row.name, set())
 
 
 def test_metrics_name_operations_as_boto3_does() -> None:
     client = boto3.session.Session().client("s3", region_name="us-east-1")
-    names = [row.metric.removeprefix("s3_") for row in ROWS]
+    names = [row.metric.removeprefix("s3_") for row in ROWS if row.name not in OF_CONTROL]
     assert [name for name in names if not hasattr(client, name)] == ["post_object"]
     assert len(set(names)) == len(names)
 
@@ -120,10 +128,13 @@ ELEMENTS = {(row.name, name) for row, name in REFUSED if name[0].isupper()}
 
 def request_with(row: Row, name: str, value: str = "x") -> dict[str, Any]:
     method, level, sub_resource = row.place
-    path = {"service": "/", "bucket": BUCKET, "object": f"{BUCKET}/k"}[level]
+    tags = f"/v20180820/tags/arn:aws:s3:::{BUCKET[1:]}"
+    path = {"service": "/", "bucket": BUCKET, "object": f"{BUCKET}/k", "control": tags}[level]
     query = [f"{sub_resource}=1"] if sub_resource else []
-    headers = {}
-    if row.given:
+    headers = {"x-amz-account-id": "alice"} if level == "control" else {}
+    if row.given.startswith("?"):
+        query.append(f"{row.given[1:]}=2")
+    elif row.given:
         headers[row.given] = "the-bucket/k"
     if name.startswith("?"):
         query.append(f"{name[1:]}={quote(value)}")

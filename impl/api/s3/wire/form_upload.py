@@ -24,8 +24,8 @@ _AS_HEADERS: Final = frozenset(
     {"cache-control", "content-disposition", "content-encoding", "content-language", "content-type", "expires"}
 )
 _NO_HEADERS: Final = (*SIGNED_FIELDS, "x-amz-content-sha256", "x-amz-trailer", "x-amz-copy-source", "x-amz-tagging")
-_OF_REQUEST: Final = ("host", "referer", "user-agent")
-"""Headers of the form's request that bucket policies and answers use."""
+_OF_REQUEST: Final = ("host",)
+"""Headers of the form's request that answers use."""
 _NAME: Final = re.compile("[a-z0-9_.-]+")
 
 
@@ -81,7 +81,7 @@ async def begin(request: Request, verifier: Verifier, bucket: str, bytes_max: in
     kind = AuthKind.ANONYMOUS if verified.identity.anonymous else AuthKind.FORM
     return FormUpload(
         reader.form,
-        Verified(verified.identity, kind, Payload(PayloadKind.UNSIGNED)),
+        Verified(verified.identity, kind, Payload(PayloadKind.UNSIGNED), verified.algorithm, verified.signed_at_s),
         _headers(request, reader.form.fields),
         FormFile(body, reader, begun, verified.size.within(SizeRange(0, bytes_max))),
     )

@@ -86,10 +86,12 @@ class Policy(msgspec.Struct, frozen=True):
 
 
 class VerifiedForm(msgspec.Struct, frozen=True):
-    """The signer of a form, and the permitted size of its file."""
+    """The signer of a form, and the permitted size of its file. The other fields are those of `Verified`."""
 
     identity: Identity
     size: SizeRange
+    algorithm: str | None = None
+    signed_at_s: int = 0
 
 
 async def verify_form(verifier: Verifier, form: Form, bucket: str, now_s: float) -> VerifiedForm:
@@ -115,11 +117,13 @@ async def verify_form(verifier: Verifier, form: Form, bucket: str, now_s: float)
     text = [fields["policy"].encode()]
     if is_v2:
         identity = await verifier.check_v2(version_2.Claim(fields["awsaccesskeyid"], fields["signature"]), text, token)
+        algorithm, signed_at_s = version_2.ALGORITHM, 0
     else:
-        identity, _ = await verifier.check(_claim(fields), text, token)
+        identity, _ = await verifier.check(claim := _claim(fields), text, token)
+        algorithm, signed_at_s = ALGORITHM, claim.time_s
     policy = read_policy(fields["policy"])
     check_policy(policy, fields, bucket, now_s)
-    return VerifiedForm(identity, policy.size)
+    return VerifiedForm(identity, policy.size, algorithm, signed_at_s)
 
 
 def _claim(fields: Mapping[str, str]) -> Claim:

@@ -70,6 +70,14 @@ def method(headers: Mapping[str, str], default: Method | None) -> Method | None:
     return msgspec.structs.replace(chosen, bucket_key=headers.get(_BUCKET_KEY, str(by_default)).lower() == "true")
 
 
+def check_repeated(headers: Mapping[str, str], used: Method | None) -> None:
+    """Raises InvalidArgument unless the MANAGED headers describe the method `used`, which an upload began with."""
+    values = (used.mode, used.key_id, used.context, str(used.bucket_key).lower()) if used else ("", "", "", "false")
+    for name, value in zip(MANAGED, values, strict=True):
+        if headers.get(name, value) != value:
+            raise _invalid(f"{name} is {headers[name][:80]!r}, but the upload began with another value; leave it out")
+
+
 def answer_headers(used: Method, headers: Mapping[str, str]) -> Pairs:
     """What an answer says about the encryption of an object, for a request with these headers."""
     if used.mode == "customer":

@@ -241,8 +241,16 @@ def versioning_configuration(status: VersioningStatus | None) -> bytes:
 
 
 def tagging(tags: Iterable[Tag]) -> bytes:
-    inner = "".join(f"<Tag>{_text('Key', tag.key)}{_text('Value', tag.value)}</Tag>" for tag in tags)
-    return document_of("Tagging", f"<TagSet>{inner}</TagSet>")
+    return document_of("Tagging", f"<TagSet>{_tags(tags)}</TagSet>")
+
+
+def resource_tags(tags: Iterable[Tag]) -> bytes:
+    namespace = "http://awss3control.amazonaws.com/doc/2018-08-20/"
+    return document_of("ListTagsForResourceResult", f"<Tags>{_tags(tags)}</Tags>", namespace=namespace)
+
+
+def _tags(tags: Iterable[Tag]) -> str:
+    return "".join(f"<Tag>{_text('Key', tag.key)}{_text('Value', tag.value)}</Tag>" for tag in tags)
 
 
 def nothing_set(root: str, content: str) -> bytes:

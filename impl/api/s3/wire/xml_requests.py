@@ -28,7 +28,7 @@ from impl.api.s3.wire.shapes import (
     Tag,
     VersioningStatus,
 )
-from impl.api.s3.wire.tags import check_tags
+from impl.api.s3.wire.tags import BUCKET_TAGS_MAX, check_tags
 from impl.api.s3.wire.xml_tree import children_of, malformed, name_of, parse, required, rooted, text_of
 
 PARTS_MAX: Final = 10_000
@@ -123,6 +123,12 @@ def tagging(body: bytes, count_max: int) -> tuple[Tag, ...]:
     root = rooted(parse(body, SMALL_BYTES_MAX, 500), "Tagging")
     tag_set = required(children_of(root, {"TagSet": _ONE}), "TagSet", "Tagging")
     return check_tags(_tags(tag_set), count_max)
+
+
+def tag_resource(body: bytes) -> tuple[Tag, ...]:
+    """Like `tagging`, for S3 Control's TagResource."""
+    root = rooted(parse(body, SMALL_BYTES_MAX, 500), "TagResourceRequest")
+    return check_tags(_tags(required(children_of(root, {"Tags": _ONE}), "Tags", "TagResourceRequest")), BUCKET_TAGS_MAX)
 
 
 def _tags(tag_set: Element) -> list[Tag]:

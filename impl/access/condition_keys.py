@@ -1,0 +1,236 @@
+"""The condition keys of policies: the type of each, and the actions that it applies to. Pure.
+
+The policy parser, the request context (`policy_conditions.py`) and `docs/condition-keys.md` all read this table.
+Sources: AWS's Service Authorization Reference, and "AWS global condition context keys" in the IAM User Guide.
+"""
+
+import re
+from enum import Enum
+from functools import lru_cache
+from typing import Final, NamedTuple
+
+from impl.access.actions import ON_STORED, ON_VERSIONS
+
+
+class KeyType(Enum):
+    """The type of a key. Its value has the families of operators that can compare it; `Null` fits every type."""
+
+    STRING = ("String",)
+    ARN = ("Arn", "String")
+    BOOL = ("Bool", "String")
+    NUMERIC = ("Numeric", "String")
+    DATE = ("Date",)
+    EPOCH = ("Date", "Numeric")
+    IP_ADDRESS = ("IpAddress",)
+    ANY = ("String", "Arn", "Bool", "Numeric", "Date", "IpAddress", "Binary")
+    """Tags and claims, whose format their author chooses."""
+
+
+class Key(NamedTuple):
+    """A condition key. A `name` that ends in a slash is followed by the name of a tag.
+
+    A policy may use the key with its `actions`, each of which is a name, `service:*` or `*`. `only_set_for` narrows
+    the actions for which it can have a value here. `parameter` is the S3 header, or the query argument with a leading
+    `?`, that supplies the value. If `from_upload`, the later requests of a multipart upload inherit it from the first.
+    """
+
+    name: str
+    type: KeyType
+    actions: tuple[str, ...]
+    meaning: str
+    only_set_for: tuple[str, ...] | None = None
+    parameter: str = ""
+    from_upload: bool = False
+    is_list: bool = False
+
+    @property
+    def set_for(self) -> tuple[str, ...]:
+        """The actions for which it can have a value."""
+        return self.actions if self.only_set_for is None else self.only_set_for
+
+
+SERVICES: Final = frozenset({"admin", "iam", "iceberg", "s3", "sts"})
+"""The services whose actions this server checks."""
+SESSION_CLAIMS: Final = ("sub", "aud", "amr", "email", "preferred_username", "groups")
+"""The claims of an OpenID token that its session keeps. A trust policy sees all claims."""
+COPY_SOURCE: Final = "s3:x-amz-copy-source"
+EXISTING_TAG: Final = "s3:existingobjecttag/"
+REQUESTED_TAG: Final = "s3:requestobjecttag"
+VARYING: Final = ("s3:if-match", "s3:versionid", EXISTING_TAG)
+"""The keys whose values may differ between the objects of one request."""
+
+_STRING, _ARN, _BOOL, _NUMERIC, _DATE, _EPOCH, _IP_ADDRESS, _ANY = KeyType
+_ALL: Final = ("*",)
+_S3: Final = ("s3:*",)
+_PUT: Final = ("s3:PutObject",)
+_WRITES: Final = (
+    *_PUT, "s3:PutObjectAcl", "s3:PutObjectTagging", "s3:PutObjectRetention", "s3:PutObjectLegalHold",
+    "s3:ReplicateObject",
+)  # fmt: skip
+"""The permissions that one write of an object may need. All are checked with the parameters of that write."""
+_CREATE: Final = (
+    "s3:CreateBucket", "s3:PutBucketAcl", "s3:PutBucketOwnershipControls", "s3:PutBucketObjectLockConfiguration",
+    "s3:PutBucketVersioning", "s3:TagResource",
+)  # fmt: skip
+"""The same for the creation of a bucket."""
+_SET_ACL: Final = (*_WRITES, "s3:PutObjectVersionAcl", "s3:CreateBucket", "s3:PutBucketAcl")
+_TAG_OBJECT: Final = (*_WRITES, "s3:PutObjectVersionTagging")
+_LIST: Final = ("s3:ListBucket", "s3:ListBucketVersions")
+_LIST_ANY: Final = (*_LIST, "s3:ListBucketMultipartUploads")
+_WEB: Final = ("sts:AssumeRoleWithWebIdentity", "sts:TagSession", "sts:SetSourceIdentity")
+_ASSUME: Final = ("sts:AssumeRole", *_WEB)
+_TAGGED: Final = ("User", "Role", "Policy", "OpenIDConnectProvider")
+_TAG: Final = (
+    "s3:CreateBucket", "s3:TagResource", *(f"iam:{verb}{kind}" for verb in ("Create", "Tag") for kind in _TAGGED),
+    *_ASSUME, "sts:GetFederationToken",
+)  # fmt: skip
+_UNTAG: Final = ("s3:UntagResource", *(f"iam:Untag{kind}" for kind in _TAGGED))
+_ATTACH: Final = tuple(f"iam:{verb}{kind}Policy" for verb in ("Attach", "Detach") for kind in ("User", "Group", "Role"))
+
+
+def _parameter(name: str, actions: tuple[str, ...], type_: KeyType = _STRING) -> Key:
+    return Key(f"s3:{name.removeprefix('?')}", type_, actions, f"`{name}`", parameter=name)
+
+
+def _stored(header: str, actions: tuple[str, ...] = _WRITES, type_: KeyType = _STRING) -> Key:
+    name = header.replace("x-amz-object-lock", "object-lock")
+    return Key(f"s3:{name}", type_, actions, f"`{header}`", parameter=header, from_upload=True)
+
+
+def _never_set(why: str, type_: KeyType, names: str, actions: tuple[str, ...] = _ALL) -> list[Key]:
+    return [Key(name, type_, actions, why, only_set_for=()) for name in names.split()]
+
+
+_NO_VPC: Final = "there are no VPCs"
+_NO_EC2: Final = "no request comes from an AWS compute service"
+_NO_ORGANISATION: Final = "there are no organisations"
+_NO_ACCESS_POINT: Final = "there are no access points or access grants"
+_NO_FEATURE: Final = "that feature is not offered"
+
+KEYS: Final = (
+    # -- the request and its connection
+    Key("aws:CurrentTime", _DATE, _ALL, "the node's time"),
+    Key("aws:EpochTime", _EPOCH, _ALL, "the same in seconds since 1970"),
+    Key("aws:RequestedRegion", _STRING, _ALL, "the cluster's `s3.region`"),
+    Key("aws:SourceIp", _IP_ADDRESS, _ALL, "the client's address; absent in background jobs"),
+    Key("aws:SecureTransport", _BOOL, _ALL, "whether the client uses TLS; true in background jobs"),
+    Key("s3:TlsVersion", _NUMERIC, _S3, "such as 1.3; absent without TLS, and behind a trusted proxy"),
+    Key("aws:Referer", _STRING, _ALL, "`referer`"),
+    Key("aws:UserAgent", _STRING, _ALL, "`user-agent`"),
+    Key("aws:ViaAWSService", _BOOL, _ALL, "true if a background job, such as table maintenance, uses the caller's key"),
+    # -- the signature
+    Key("s3:authType", _STRING, _S3, "`REST-HEADER`, `REST-QUERY-STRING`, `POST`, `BEARER` or `SIMPLE`"),
+    Key("s3:signatureversion", _STRING, _S3, "`AWS4-HMAC-SHA256`, or `AWS` for version 2"),
+    Key("s3:signatureAge", _NUMERIC, _S3, "milliseconds since a URL or form was signed; for version 2, since 1970"),
+    Key(
+        "s3:x-amz-content-sha256", _STRING, _S3, "as declared; `UNSIGNED-PAYLOAD` if a caller with a key declares none"
+    ),
+    # -- the principal
+    Key("aws:PrincipalAccount", _STRING, _ALL, "the id of the caller's account, or `anonymous`"),
+    Key("aws:PrincipalArn", _ARN, _ALL, "the account, user or role"),
+    Key("aws:PrincipalType", _STRING, _ALL, "`Account`, `User`, `AssumedRole`, `FederatedUser` or `Anonymous`"),
+    Key("aws:PrincipalTag/", _ANY, _ALL, "a tag of the user, role or session"),
+    Key("aws:userid", _STRING, _ALL, "the caller's unique id"),
+    Key("aws:username", _STRING, _ALL, "the name of the user or account"),
+    Key("aws:FederatedProvider", _ARN, _ALL, "the OpenID Connect provider of the session"),
+    Key("aws:SourceIdentity", _STRING, _ALL, "the source identity of the session"),
+    Key("aws:TokenIssueTime", _DATE, _ALL, "when the session began"),
+    Key("aws:MultiFactorAuthPresent", _BOOL, _ALL, "false for sessions, otherwise absent"),
+    Key("aws:PrincipalIsAWSService", _BOOL, _ALL, "true for the delivery of access logs; absent for anonymous callers"),
+    Key("aws:PrincipalServiceName", _STRING, _ALL, "for access logs, `logging.s3.amazonaws.com`", _PUT),
+    Key("aws:PrincipalServiceNamesList", _STRING, _ALL, "the same", _PUT, is_list=True),
+    Key("aws:SourceArn", _ARN, _ALL, "for access logs, the bucket that they are about", _PUT),
+    Key("aws:SourceAccount", _STRING, _ALL, "for access logs, the id of that bucket's account", _PUT),
+    # -- the resource
+    Key("aws:ResourceAccount", _STRING, _ALL, "the id of the account that owns the resource"),
+    Key("s3:ResourceAccount", _STRING, _S3, "the same"),
+    Key("aws:ResourceTag/", _ANY, _ALL, "a tag of an IAM entity or in the catalog", ("iam:*", "iceberg:*", *_ASSUME)),
+    Key("iam:ResourceTag/", _ANY, ("iam:*", *_ASSUME), "a tag of an IAM entity"),
+    Key("s3:ExistingObjectTag/", _ANY, tuple(sorted(ON_STORED)), "a tag of the stored object"),
+    Key("s3:versionid", _STRING, tuple(sorted(ON_VERSIONS)), "the version that the request names"),
+    # -- the parameters of S3
+    _parameter("?prefix", _LIST_ANY),
+    _parameter("?delimiter", _LIST_ANY),
+    _parameter("?max-keys", _LIST, _NUMERIC),
+    _parameter("if-match", (*_WRITES, "s3:DeleteObject")),
+    _parameter("if-none-match", _WRITES),
+    _parameter("x-amz-copy-source", _WRITES),
+    _parameter("x-amz-metadata-directive", _WRITES),
+    Key("s3:ObjectCreationOperation", _BOOL, _WRITES, "false when a multipart upload begins or gets a part, else true"),
+    _stored("x-amz-acl", _SET_ACL),
+    *(_stored(f"x-amz-grant-{name}", _SET_ACL) for name in ("full-control", "read", "read-acp", "write", "write-acp")),
+    _stored("x-amz-server-side-encryption"),
+    _stored("x-amz-server-side-encryption-aws-kms-key-id", type_=_ARN),
+    _stored("x-amz-server-side-encryption-customer-algorithm"),
+    _stored("x-amz-storage-class"),
+    _stored("x-amz-website-redirect-location"),
+    _stored("x-amz-object-lock-mode"),
+    _stored("x-amz-object-lock-legal-hold"),
+    _stored("x-amz-object-lock-retain-until-date", type_=_DATE),
+    Key("s3:object-lock-remaining-retention-days", _NUMERIC, _WRITES, "days until then, rounded up", from_upload=True),
+    Key("s3:RequestObjectTag/", _ANY, _TAG_OBJECT, "a tag that the object gets", from_upload=True),
+    Key("s3:RequestObjectTagKeys", _STRING, _TAG_OBJECT, "the names of those tags", from_upload=True, is_list=True),
+    _parameter("x-amz-object-ownership", _CREATE),
+    _parameter("x-amz-bucket-namespace", _CREATE),
+    Key("s3:locationconstraint", _STRING, _CREATE, "`LocationConstraint` of a new bucket"),
+    # -- the parameters of IAM and STS, and the tags of buckets
+    Key("aws:RequestTag/", _ANY, _TAG, "a tag that the request sets"),
+    Key("aws:TagKeys", _STRING, (*_TAG, *_UNTAG), "the names of the tags that it sets or removes", is_list=True),
+    Key("iam:PermissionsBoundary", _ARN, ("iam:*",), "the boundary that is set, else that of the user or role"),
+    Key("iam:PolicyARN", _ARN, _ATTACH, "the policy that is attached or detached"),
+    Key("iam:PassedToService", _STRING, ("iam:PassRole",), "for replication, `s3.amazonaws.com`"),
+    Key("iam:AssociatedResourceArn", _ARN, ("iam:PassRole",), "the bucket that is replicated"),
+    Key("sts:DurationSeconds", _NUMERIC, _ASSUME, "`DurationSeconds`"),
+    Key("sts:ExternalId", _STRING, ("sts:AssumeRole", "sts:TagSession", "sts:SetSourceIdentity"), "`ExternalId`"),
+    Key("sts:RoleSessionName", _STRING, _ASSUME, "`RoleSessionName`"),
+    Key("sts:SourceIdentity", _STRING, _ASSUME, "the source identity of the new session"),
+    Key("sts:TransitiveTagKeys", _STRING, _ASSUME, "the names of its transitive tags", is_list=True),
+    # -- what AWS has and this server does not
+    *_never_set(_NO_VPC, _STRING, "aws:SourceVpc aws:SourceVpce aws:VpceAccount aws:VpceOrgID aws:VpceOrgPaths"),
+    *_never_set(_NO_VPC, _ARN, "aws:SourceVpcArn"),
+    *_never_set(_NO_VPC, _IP_ADDRESS, "aws:VpcSourceIp"),
+    *_never_set(_NO_EC2, _STRING, "aws:Ec2InstanceSourceVpc"),
+    *_never_set(_NO_EC2, _IP_ADDRESS, "aws:Ec2InstanceSourcePrivateIPv4"),
+    *_never_set(_NO_EC2, _ARN, "ec2:SourceInstanceARN lambda:SourceFunctionArn"),
+    *_never_set(_NO_ORGANISATION, _STRING, "aws:PrincipalOrgID aws:ResourceOrgID aws:SourceOrgID"),
+    *_never_set(_NO_ORGANISATION, _STRING, "aws:PrincipalOrgPaths aws:ResourceOrgPaths aws:SourceOrgPaths"),
+    *_never_set(_NO_ORGANISATION, _BOOL, "aws:AssumedRoot"),
+    *_never_set("there is no MFA", _NUMERIC, "aws:MultiFactorAuthAge"),
+    *_never_set("no AWS service forwards requests", _STRING, "aws:CalledVia aws:CalledViaFirst aws:CalledViaLast"),
+    *_never_set(_NO_ACCESS_POINT, _STRING, "s3:AccessPointNetworkOrigin s3:DataAccessPointAccount", _S3),
+    *_never_set(_NO_ACCESS_POINT, _ARN, "s3:DataAccessPointArn s3:AccessGrantsInstanceArn", _S3),
+    *_never_set(_NO_ACCESS_POINT, _ANY, "s3:AccessPointTag/", _S3),
+    *_never_set("access control by the tags of buckets (ABAC) is disabled", _ANY, "s3:BucketTag/", _S3),
+    *_never_set(_NO_FEATURE, _STRING, "s3:InventoryAccessibleOptionalFields", ("s3:PutInventoryConfiguration",)),
+    *_never_set(_NO_FEATURE, _STRING, "aws:SourceOwner iam:AWSServiceName sts:AWSServiceName"),
+)
+FROM_UPLOAD: Final = tuple(key.name.lower() for key in KEYS if key.from_upload)
+"""The keys, and prefixes of keys, that the requests of a multipart upload inherit."""
+TOKEN_CLAIM: Final = Key("ISSUER:CLAIM", _ANY, _WEB, "a claim that only trust policies see")
+_SESSION_CLAIM: Final = Key("ISSUER:CLAIM", _ANY, _ALL, "one of SESSION_CLAIMS")
+_FOREIGN: Final = Key("SERVICE:KEY", _ANY, ("its-own-service:*", "sts:AssumeRoleWithSAML"), "a key of another service")
+_BY_NAME: Final = {key.name.lower(): key for key in KEYS}
+
+
+def find(name: str) -> Key | None:
+    """The key with this name, in any case; None if there is none. Issuers and other services define their own."""
+    name = name.lower()
+    start, slash, tag = name.partition("/")
+    service, _, rest = name.partition(":")
+    if start + slash in _BY_NAME:
+        return _BY_NAME[start + slash] if tag or not slash else None
+    if service == "aws" or service in SERVICES or not rest:
+        return None
+    issuer, _, claim = name.rpartition(":")
+    if re.search(r"[./]|:[0-9]|^localhost$", issuer):  # unlike a service's name, a URL has a dot, a path or a port
+        return _SESSION_CLAIM if claim in SESSION_CLAIMS else TOKEN_CLAIM
+    return _FOREIGN
+
+
+@lru_cache(maxsize=4096)
+def is_set_for(name: str, action: str) -> bool:
+    """Whether a key can have a value when this action is checked."""
+    key, action = find(name), action.lower()
+    return key is not None and not {"*", f"{action.partition(':')[0]}:*", action}.isdisjoint(
+        map(str.lower, key.set_for)
+    )
