@@ -102,6 +102,11 @@ def _encoded(value: str) -> str:
     """Encode a header's text (one character per byte) as ASCII. Text that already looks encoded is encoded again."""
     if value.isascii() and value.isprintable() and value == value.strip() and not _ENCODED_WORDS.fullmatch(value):
         return value
+    return encoded_word(value)
+
+
+def encoded_word(value: str) -> str:
+    """A header's text (one character per byte) as an encoded word of RFC 2047."""
     try:
         content = value.encode("latin-1")
     except UnicodeEncodeError:

@@ -123,6 +123,11 @@ class Request:
         connection = Connection(self.source_ip, self.is_tls, self.tls_version, referer, user_agent)
         return RequestProperties(now_ms, region, connection, signature, parameters or {})
 
+    @property
+    def is_grpc(self) -> bool:
+        """Whether it was made for a gRPC call; no other request comes by HTTP/2."""
+        return self.version == "2"
+
     def header(self, name: bytes) -> str | None:
         """The value of a header, by its lower-case name, or None."""
         value = self.headers.get(name)

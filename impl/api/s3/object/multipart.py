@@ -133,8 +133,10 @@ class Multipart:
         about = encryption_headers(call, key) + state_headers.of_upload(call, self._clock.now_ms())
         return xml_answer(document, headers + about)
 
-    def _owner(self, upload: Head) -> shapes.Owner:
-        return owner_of(self._buckets.account_of(dict(upload.attributes)[_OWNER]))
+    def _initiator_and_owner(self, bucket: Bucket, upload: Head) -> tuple[shapes.Owner, shapes.Owner]:
+        """The account that began an upload, and the one that will own its object."""
+        initiator = self._buckets.account_of(dict(upload.attributes)[_OWNER])
+        return owner_of(initiator), owner_of(metadata.acl_of(upload.attributes).writer or bucket.owner)
 
     async def upload_part(self, call: Call) -> Answer:
         """UploadPart."""
@@ -319,7 +321,7 @@ class Multipart:
                     call.bucket,
                     call.key,
                     upload_id,
-                    self._owner(upload),
+                    *self._initiator_and_owner(call.found, upload),
                     marker,
                     most,
                     parts,
@@ -350,7 +352,11 @@ class Multipart:
         )
         uploads = [
             shapes.UploadEntry(
-                key, upload_id, self._owner(head), head.updated_at_ms, metadata.storage_class(head.attributes)
+                key,
+                upload_id,
+                *self._initiator_and_owner(bucket, head),
+                head.updated_at_ms,
+                metadata.storage_class(head.attributes),
             )
             for key, upload_id, head in page.items
         ]

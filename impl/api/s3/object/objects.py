@@ -170,7 +170,7 @@ class Objects:
             (0, head.size_bytes),
         )
         content_headers |= {
-            _titled(name): value
+            _titled(name): value if call.request.is_grpc else metadata.http_value(name, value)
             for name, value in metadata.header_pairs(head.attributes, is_checksum_wanted)
             if name != metadata.TAGGING_COUNT or _may_read_tags(call)
         }

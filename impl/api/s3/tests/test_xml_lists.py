@@ -196,6 +196,7 @@ def listed_uploads(names: st.SearchStrategy[str], encoded: st.SearchStrategy[boo
         shapes.UploadEntry,
         key=names,
         upload_id=XML_TEXT,
+        initiator=OWNERS,
         owner=OWNERS,
         initiated_at_ms=TIMES_MS,
         storage_class=XML_TEXT,
@@ -244,7 +245,7 @@ def test_a_list_of_uploads_has_all_fields(listed: shapes.ListedUploads) -> None:
             present(
                 Key=upload.key,
                 UploadId=upload.upload_id,
-                Initiator=owner_of(upload.owner),
+                Initiator=owner_of(upload.initiator),
                 Owner=owner_of(upload.owner),
                 StorageClass=upload.storage_class,
                 Initiated=moment(upload.initiated_at_ms),

@@ -41,6 +41,8 @@ def check_rules(rules: Sequence[CorsRule]) -> None:
         for header in rule.allowed_headers:
             if header.count("*") > 1:
                 raise InvalidRequest(f'AllowedHeader "{header[:200]}" can not have more than one wildcard.')
+            if not HEADER_NAME.fullmatch(header):
+                raise InvalidRequest(f'AllowedHeader "{header[:200]}" is not the name of a header.')
         for header in rule.expose_headers:
             if "*" in header or not HEADER_NAME.fullmatch(header):
                 raise InvalidRequest(f'ExposeHeader "{header[:200]}" is not the name of a header.')

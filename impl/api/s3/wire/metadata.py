@@ -19,6 +19,7 @@ from impl.api.s3.wire.errors import (
 )
 from impl.api.s3.wire.shapes import Tag
 from impl.api.s3.wire.tags import tags_of_header
+from impl.archive.labels import encoded_word
 from impl.model import STATE_START, Attributes
 from impl.summary import CHECKSUM_TYPE, STORAGE_CLASS
 
@@ -165,6 +166,11 @@ def header_pairs(attributes: Attributes, with_checksum: bool) -> Iterable[tuple[
     tags = len(tags_of(attributes))
     count = ((TAGGING_COUNT, str(tags)),) if tags else ()
     return (*(pair for pair in shown if pair[0] not in _NOT_SHOWN and pair[0][0] != STATE_START), *count)
+
+
+def http_value(name: str, value: str) -> str:
+    """The value of a stored header in an HTTP response. As in S3, user metadata beyond ASCII is encoded by RFC 2047."""
+    return value if value.isascii() or not name.startswith(_USER) else encoded_word(value)
 
 
 def as_listed(attributes: Attributes) -> tuple[str, Algorithm | None, ChecksumType | None]:

@@ -143,6 +143,7 @@ class ListedParts(msgspec.Struct, frozen=True):
     bucket: str
     key: str
     upload_id: str
+    initiator: Owner
     owner: Owner
     part_number_marker: int
     max_parts: int
@@ -156,6 +157,7 @@ class ListedParts(msgspec.Struct, frozen=True):
 class UploadEntry(msgspec.Struct, frozen=True):
     key: str
     upload_id: str
+    initiator: Owner
     owner: Owner
     initiated_at_ms: int
     storage_class: str = STANDARD

@@ -36,7 +36,7 @@ def check_tags(tags: Sequence[Tag], count_max: int) -> tuple[Tag, ...]:
 
 def tags_of_header(header: str) -> tuple[Tag, ...]:
     """The tags in `x-amz-tagging`, which has the format of a query. Raises InvalidArgument, BadRequest, InvalidTag."""
-    pairs = [pair.partition("=") for pair in header.split("&")] if header else []
+    pairs = [pair.partition("=") for pair in header.split("&") if pair]
     tags = [Tag(_decode(key, header), _decode(value, header)) for key, _, value in pairs]
     return check_tags(tags, OBJECT_TAGS_MAX)
 

@@ -149,7 +149,7 @@ def list_parts(listed: ListedParts) -> bytes:
         _text("Bucket", listed.bucket),
         _text("Key", listed.key),
         _text("UploadId", listed.upload_id),
-        _owner(listed.owner, "Initiator"),
+        _owner(listed.initiator, "Initiator"),
         _owner(listed.owner),
         _text("StorageClass", listed.storage_class),
         f"<PartNumberMarker>{listed.part_number_marker}</PartNumberMarker>",
@@ -378,8 +378,8 @@ def _part(part: PartEntry) -> str:
 def _upload(upload: UploadEntry, name: _Encode) -> str:
     return (
         f"<Upload>{_text('Key', name(upload.key))}{_text('UploadId', upload.upload_id)}"
-        f"{_owner(upload.owner, 'Initiator')}{_owner(upload.owner)}{_text('StorageClass', upload.storage_class)}"
-        f"{_time('Initiated', upload.initiated_at_ms)}"
+        f"{_owner(upload.initiator, 'Initiator')}{_owner(upload.owner)}"
+        f"{_text('StorageClass', upload.storage_class)}{_time('Initiated', upload.initiated_at_ms)}"
         f"{_checksum_kind(upload.checksum_algorithm, upload.checksum_type)}</Upload>"
     )
 

@@ -29,6 +29,8 @@ HEADERS: Final = (
     {**PLAIN, "x-amz-meta-long": "x" * 1000, "x-amz-meta-longer": "y" * 1010},
     {**PLAIN, ENCRYPTION: "AES256"},
 )
+RETURNED_AS: Final = {"ambr\xc3\xa9": "=?UTF-8?B?YW1icsOp?="}
+"""S3 returns metadata beyond ASCII in the encoding of RFC 2047."""
 NOT_ARCHIVED: Final = "x-amz-meta-longer"
 """An archive has no room for it."""
 NULL: Final = "null"
@@ -86,7 +88,7 @@ class Reading:
         await asyncio.gather(*map(self._range, (len(body) // 4, len(body) - 1) if body else ()))
         whole = await self._get(200, body, x_amz_checksum_mode="ENABLED")
         found = {name: value for each in HEADERS for name in each if (value := header(whole, name.encode()))}
-        self._expect("headers", found, version.headers)
+        self._expect("headers", found, {name: RETURNED_AS.get(value, value) for name, value in version.headers.items()})
         self._expect("tags", "".join(texts(await self._get(200, None, "&tagging"), "Value")), version.tag)
         self._expect("etag", version.etag and header(whole, b"etag"), version.etag)
         if (checksum := header(whole, CHECKSUM.encode())) or version.has_checksum:

@@ -92,7 +92,9 @@ async function current(object, head) {
     "last-modified": modified,
     etag,
   } = Object.fromEntries(headers);
-  const metadata = headers.filter(([name]) => name.startsWith("x-amz-meta-"));
+  const metadata = headers
+    .filter(([name]) => name.startsWith("x-amz-meta-"))
+    .map(([name, value]) => [name, decodedWord(value)]);
   return [
     Number(length) > 0 && (await preview(object, type)),
     h(
@@ -189,4 +191,11 @@ async function restore({ bucket, key, versionId, modified }, done) {
     request: () => s3("PUT", { bucket, key }, { headers, aws }),
     done,
   });
+}
+
+/** Metadata beyond ASCII arrives as an encoded word of RFC 2047. */
+function decodedWord(value) {
+  const [, charset, text] = /^=\?(UTF-8|ISO-8859-1)\?B\?([A-Za-z0-9+/]+={0,2})\?=$/.exec(value) ?? [];
+  if (!text || text.length % 4) return value;
+  return new TextDecoder(charset).decode(Uint8Array.from(atob(text), (byte) => byte.charCodeAt(0)));
 }
