@@ -31,10 +31,10 @@ class Caller:
     def credentials(self) -> Credentials:
         return Credentials(self.keys["AccessKeyId"], self.keys["SecretAccessKey"], self.keys.get("SessionToken"))
 
-    def client(self, service: str, node: str, **config: Any) -> Any:
+    def client(self, service: str, node: str, host: str = "127.0.0.1", **config: Any) -> Any:
         return _session().client(
             service,
-            endpoint_url=f"http://127.0.0.1:{self.nodes.ports[node]}",
+            endpoint_url=f"http://{host}:{self.nodes.ports[node]}",
             aws_access_key_id=self.credentials.access_key,
             aws_secret_access_key=self.credentials.secret_key,
             aws_session_token=self.credentials.token,

@@ -13,13 +13,16 @@ import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from impl.access.tests.policies import S3, allow
+from impl.access.tests.policies import S3, allow, deny
 from integration.cluster import running
 from integration.iam_cluster import Caller, IamNodes
 from integration.s3_identities import outcome
 
 pytestmark = pytest.mark.gate
 INVALID = "InvalidIdentityToken"
+TAGS, SOURCE = "https://aws.amazon.com/tags", "https://aws.amazon.com/source_identity"
+NESTED: dict[str, Any] = {TAGS: {"principal_tags": {"kind": ["guest"]}, "transitive_tag_keys": ["kind"]}}
+FLAT: dict[str, Any] = {f"{TAGS}/principal_tags/kind": "guest", f"{TAGS}/transitive_tag_keys": ["kind"]}
 
 
 @dataclass
@@ -86,6 +89,12 @@ def test_no_other_token_does(issuer: Issuer) -> None:
         ({"nbf": time.time() + 3600}, INVALID),
         ({"exp": time.time() - 3600}, "ExpiredTokenException"),
         ({"groups": ["all"]}, "AccessDenied"),
+        ({TAGS: "kind=guest"}, INVALID),
+        ({TAGS: {"principal_tags": {"kind": ["guest", "staff"]}}}, INVALID),
+        ({TAGS: {"principal_tags": {"kind": ["*"]}}}, INVALID),
+        ({f"{TAGS}/principal_tag/kind": "guest"}, INVALID),
+        (NESTED | FLAT, INVALID),
+        ({SOURCE: 7}, INVALID),
     ]
     for change, expected in cases:
         assert outcome(issuer.sign_in, role=role, **change) == expected, change
@@ -95,3 +104,24 @@ def test_an_issuer_must_be_listed_by_the_operator_and_must_answer(issuer: Issuer
     owner, gone = issuer.nodes.tenant(), f"{issuer.url}-gone"
     assert outcome(issuer.trusted_by, owner=owner, url="https://169.254.169.254") == "InvalidInput"
     assert outcome(issuer.sign_in, role=issuer.trusted_by(owner, gone)[1], iss=gone) == "IDPCommunicationError"
+
+
+@pytest.mark.parametrize(
+    "claims, key",
+    [(NESTED, "aws:PrincipalTag/kind"), (FLAT, "aws:PrincipalTag/kind"), ({SOURCE: "guest"}, "aws:SourceIdentity")],
+)
+def test_the_tags_and_the_source_in_a_token_need_trust_and_bind_all_its_sessions(
+    issuer: Issuer, claims: dict[str, Any], key: str
+) -> None:
+    owner = issuer.nodes.tenant()
+    provider, _ = issuer.trusted_by(owner, issuer.url)
+    trust, no_guests = {"Principal": {"Federated": provider}}, deny("s3:*", Condition={"StringEquals": {key: "guest"}})
+    first = owner.role(
+        "first", trust, allow("*", Condition={"ArnLike": {"aws:FederatedProvider": provider}}), no_guests
+    )
+    second = owner.role("second", {"Principal": {"AWS": first}}, allow("*"), no_guests)
+    strict = owner.role("strict", trust | {"Action": "sts:AssumeRoleWithWebIdentity"}, allow("*"))
+    for given, expected in (({}, "ok"), (claims, "AccessDenied")):
+        session = issuer.sign_in(first, **given)
+        assert [outcome(each.s3.list_buckets) for each in (session, session.assume(second))] == [expected] * 2
+        assert outcome(issuer.sign_in, role=strict, **given) == expected

@@ -209,3 +209,10 @@ async def test_other_requests_get_their_turn_while_a_policy_is_compared_with_man
         seen.append(decisions.total())
     assert committing.result() == 403 and seen[-1] - seen[0] == 100
     assert max(after - before for before, after in pairwise(seen)) == 1
+
+
+@story
+async def test_a_header_that_the_catalog_ignores_satisfies_no_condition(lake: Lake) -> None:
+    only_creates = allow("s3:PutObject", Condition={"Null": {"s3:if-none-match": False}})
+    user = await lake.user("ann", allow("s3:GetObject"), only_creates)
+    assert await lake.status(f"POST {T}", setting(a="b"), user, if_none_match="*") == 403

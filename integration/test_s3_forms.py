@@ -67,7 +67,7 @@ def test_a_signed_form_uploads_its_file(nodes: S3Nodes, s3: Any, bucket: str, si
             "no-cache",
             "STANDARD_IA",
         )
-        assert got["Metadata"]["one"].encode("latin-1").decode() == "größe"
+        assert got["Metadata"]["one"] == "=?UTF-8?B?Z3LDtsOfZQ==?="
     assert nodes.ask("n1", "GET", f"/{bucket}/dir/a%2Bb.txt").status == 200
     assert reply.headers["location"].endswith(f"/{bucket}/dir/a%2Bb.txt")
 

@@ -23,12 +23,14 @@ import boto3.session
 import botocore.config
 import botocore.exceptions
 import pytest
+import urllib3
 from boto3.s3.transfer import TransferConfig
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
+from impl.access.tests.policies import S3, allow, document
 from impl.api.http.accepting import ACCEPTED_AT_ONCE
 from impl.config.tls import TlsSettings, server_context
 from impl.errors import ConfigError
@@ -152,6 +154,16 @@ def test_a_presigned_url_is_read_by_tls(nodes: TlsNodes, s3: Any) -> None:
     trusting = ssl.create_default_context(cafile=nodes.files["certificate_file"])
     assert url.startswith("https://")
     assert urllib.request.urlopen(url, context=trusting).read() == b"by url"
+
+
+def test_a_policy_sees_the_version_of_tls(nodes: TlsNodes, s3: Any) -> None:
+    s3.create_bucket(Bucket="modern")
+    modern = {"NumericGreaterThan": {"s3:TlsVersion": 1.2}}
+    policy = document(allow("s3:ListBucket", f"{S3}modern", Principal="*", Condition=modern))
+    s3.put_bucket_policy(Bucket="modern", Policy=policy)
+    for version, status in ((ssl.TLSVersion.TLSv1_2, 403), (ssl.TLSVersion.TLSv1_3, 200)):
+        with urllib3.PoolManager(ca_certs=nodes.files["certificate_file"], ssl_maximum_version=version) as pool:
+            assert pool.request("GET", f"{s3.meta.endpoint_url}/modern").status == status
 
 
 def test_who_does_not_know_the_certificate_does_not_talk(nodes: TlsNodes, tmp_path: Path) -> None:

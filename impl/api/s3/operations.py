@@ -335,9 +335,9 @@ ROWS: Final = (
         "SelectObjectContent",
         "POST object select",
         lambda on: on.queries.select,
-        f"body {_KEY} Enabled Start End CompressionType JSON/Type JSON/RecordDelimiter CSV/FileHeaderInfo CSV/Comments "
+        f"body ?versionId {_KEY} Enabled Start End CompressionType JSON/Type JSON/RecordDelimiter "
         "CSV/RecordDelimiter CSV/FieldDelimiter CSV/QuoteCharacter CSV/QuoteEscapeCharacter CSV/QuoteFields "
-        "CSV/AllowQuotedRecordDelimiter",
+        "CSV/FileHeaderInfo CSV/Comments CSV/AllowQuotedRecordDelimiter",
         needs="s3:GetObject",
     ),
     row("GetObjectTagging", "GET object tagging", lambda on: on.amendments.tags, "?versionId"),

@@ -148,6 +148,7 @@ def test_a_preflight_that_is_none_is_refused(origin: str | None, method: str | N
         (CorsRule(("*",), ("get",)), InvalidRequest),
         (CorsRule(("http://*.*",), ("GET",)), InvalidRequest),
         (CorsRule(("*",), ("GET",), ("x-*-*",)), InvalidRequest),
+        (CorsRule(("*",), ("GET",), ("a b:",)), InvalidRequest),
         (CorsRule(("*",), ("GET",), (), ("x-*",)), InvalidRequest),
         (CorsRule(("*",), ("GET",), (), ("a\r\nb",)), InvalidRequest),
         (CorsRule(("*",), ("GET",), id="i" * 256), InvalidRequest),

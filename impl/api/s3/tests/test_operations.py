@@ -34,8 +34,9 @@ NOT_AWS = {"PostObject"}
 """An operation for browsers, which SDKs do not have."""
 NOT_IN_MODEL = {"if-range"}
 """HTTP headers that AWS's model omits."""
-REPEATED = {name: set(sse.MANAGED) for name in ("UploadPart", "UploadPartCopy", "CompleteMultipartUpload")}
-"""Headers that minio-go sends although the model does not have them."""
+ADDED = {name: set(sse.MANAGED) for name in ("UploadPart", "UploadPartCopy", "CompleteMultipartUpload")}
+"""Inputs beyond the model, such as the headers that minio-go repeats."""
+ADDED["SelectObjectContent"] = {"?versionId"}
 CONTROL = botocore.session.get_session().get_service_model("s3control")
 OF_CONTROL = {"ListTagsForResource", "TagResource", "UntagResource"}
 DOCUMENT = b"<Delete><Object><Key>k</Key></Object></Delete>"
@@ -109,7 +110,7 @@ def test_every_input_of_an_operation_is_honoured_harmless_or_refused(row: Row) -
     known = set(inputs(row.name))
     refused |= {name for name in known for whole in refused if fnmatchcase(f"{name}/", whole)}
     assert not known - honoured - harmless - refused, "unclassified: say in the operation's row what becomes of these"
-    assert honoured - EVERYWHERE - known <= NOT_IN_MODEL | REPEATED.get(row.name, set())
+    assert honoured - EVERYWHERE - known <= NOT_IN_MODEL | ADDED.get(row.name, set())
 
 
 def test_metrics_name_operations_as_boto3_does() -> None:

@@ -1,9 +1,10 @@
 """Headers stored with an object are returned as sent, however the object was written."""
 
 from collections.abc import Awaitable, Callable
+from email.header import decode_header
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from impl.api.s3.tests.face import BUCKET, Face, run
@@ -46,6 +47,7 @@ async def upload(face: Face, sent: dict[str, str]) -> None:
 
 @pytest.mark.parametrize("write", [put, copy, upload])
 @settings(max_examples=30, deadline=None)
+@example(sent={"x-amz-meta-one": "gr\xc3\xbcn"})
 @given(sent=st.dictionaries(st.sampled_from(KEPT), VALUES))
 def test_headers_come_back_as_they_were_sent(
     write: Callable[[Face, dict[str, str]], Awaitable[None]], sent: dict[str, str]
@@ -54,6 +56,9 @@ def test_headers_come_back_as_they_were_sent(
         await write(face, sent)
         for method in ("GET", "HEAD"):
             headers = (await face.request(method, KEY)).headers
+            if not sent.get("x-amz-meta-one", "").isascii():  # RFC 2047
+                assert headers["x-amz-meta-one"].isascii()
+                headers["x-amz-meta-one"] = decode_header(headers["x-amz-meta-one"])[0][0].decode("latin-1")
             assert {name: headers.get(name) for name in sent} == sent
 
     run(story)

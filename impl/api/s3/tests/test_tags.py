@@ -24,7 +24,6 @@ def test_tags_come_out_of_the_header_as_they_were_put_in(tags: dict[str, str], p
     [
         ("a=1&a=2", InvalidTag),
         ("=1", InvalidTag),
-        ("a=1&", InvalidTag),
         ("a=%3C", InvalidTag),
         ("aws%3Aa=1", InvalidTag),
         ("&".join(f"{place}=" for place in range(11)), BadRequest),
@@ -40,3 +39,7 @@ def test_tags_that_s3_would_not_keep_are_refused(header: str, error: type[S3Erro
 
 def test_a_tag_may_have_no_value() -> None:
     assert tags_of_header("a&b=") == (Tag("a", ""), Tag("b", ""))
+
+
+def test_empty_pairs_are_skipped_as_in_a_query() -> None:
+    assert tags_of_header("&a=1&&b=2&") == (Tag("a", "1"), Tag("b", "2"))
