@@ -55,7 +55,7 @@ def test_every_operation_works(aws: S3Api, tmp_path: Path) -> None:
     use_an_object(aws, tmp_path / "down")
     upload_in_parts(aws)
     lock_and_delete(aws)
-    offered = {row.metric.removeprefix("s3_").replace("_", "-") for row in ROWS}
+    offered = {row.metric.removeprefix("s3_").replace("_", "-") for row in ROWS if row.place[1] != "control"}
     assert offered - aws.called == {"post-object"}, "which is for browsers"
 
 

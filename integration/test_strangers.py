@@ -38,6 +38,7 @@ OPEN = set(product(("GET", "HEAD"), ("/_/api/v1/healthz", "/_health", "/_ready")
 """Requests that need no credentials."""
 OF_ANY_KEY = {("GET", "/_admin/v1/identity"), ("GET", "/"), ("PUT", f"/{BUCKET}")}
 """Any key may ask who it is, list its buckets, and create one; this one exists already, and has another owner."""
+CONTROL = f"/v20180820/tags/arn%3Aaws%3As3%3A%3A%3A{BUCKET}"
 FORM = ("POST", f"/{BUCKET}")
 """A form names its sender in its body, and there is none here: test_s3_forms.py covers unauthorised forms."""
 
@@ -70,9 +71,13 @@ def served() -> Iterator[tuple[str, str]]:
 
 def s3_served() -> Iterator[tuple[str, str]]:
     """The same for each operation of S3."""
-    paths = {"service": "/", "bucket": f"/{BUCKET}", "object": f"/{BUCKET}/{KEY}"}
+    paths = {"service": "/", "bucket": f"/{BUCKET}", "object": f"/{BUCKET}/{KEY}", "control": CONTROL}
     for method, about, sub_resource in dict.fromkeys(row.place for row in ROWS):
         yield method, paths[about] + (f"?{sub_resource}" if sub_resource else "")
+
+
+def routing_headers(target: str) -> dict[str, str]:
+    return {"x-amz-account-id": "alice"} if target == CONTROL else {}
 
 
 def with_query(target: str, more: dict[str, str]) -> str:
@@ -91,7 +96,7 @@ def test_whatever_is_served_a_stranger_gets_nothing_of_it(nodes: ClosedNodes, wh
     requests = list(dict.fromkeys(served()))
     assert len(requests) > 60 and ("GET", f"/_/api/v1/blobs/{BUCKET}/{KEY}") in requests
     for method, target in requests:
-        reply = nodes.ask_as(who, method, target, b"" if method in ("PUT", "POST") else None)
+        reply = nodes.ask_as(who, method, target, b"" if method in ("PUT", "POST") else None, routing_headers(target))
         if (method, target) in OPEN or (who == "bob" and (method, target) in OF_ANY_KEY):
             assert reply.status in (200, 409), (method, target, reply)
         else:
@@ -142,9 +147,9 @@ def test_every_operation_on_a_bucket_refuses_a_request_that_expects_another_owne
     for method, target in served():
         if (method, target) != FORM:
             body = b"" if method in ("PUT", "POST") else None
-            reply = nodes.ask_as("root", method, target, body, expectation)
+            reply = nodes.ask_as("root", method, target, body, expectation | routing_headers(target))
             assert reply.status == 403, (method, target, reply)
-            reply = nodes.ask_as("root", method, with_query(target, expectation), body)
+            reply = nodes.ask_as("root", method, with_query(target, expectation), body, routing_headers(target))
             assert reply.status == 403, (method, target, reply)
     assert nodes.ask_as("alice", "GET", f"/{BUCKET}/{KEY}").body == b"meow"
 
