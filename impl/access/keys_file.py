@@ -2,12 +2,12 @@
 at once.
 """
 
-import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Final
 
 from impl.access.credentials import Credentials, KeyRing, load
+from impl.host.control_threads import in_control_thread
 
 LOOKS_EVERY_S: Final = 0.3
 Stamp = tuple[int, int, int]
@@ -35,7 +35,7 @@ class KeysFile:
         A refused file is not tried again until it changes. `file` is the one that `reload` would read, which is not the
         one in force if that was refused.
         """
-        stamp = await asyncio.to_thread(_stamp, file)
+        stamp = await in_control_thread(lambda: _stamp(file))
         if stamp != self._stamp:
             await reload()
             self._stamp = stamp

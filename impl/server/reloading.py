@@ -19,6 +19,7 @@ from prometheus_client.registry import Collector
 from impl import metrics
 from impl.config.settings import Settings
 from impl.errors import AmberioError
+from impl.host.control_threads import in_control_thread
 
 CONFIGURATION: Final = "configuration"
 Loaded = TypeVar("Loaded")
@@ -102,7 +103,7 @@ class Reloads(Collector):
 
     async def _load(self, part: _Part[Any]) -> bool:
         try:
-            part.apply(await asyncio.to_thread(part.load, self.settings))
+            part.apply(await in_control_thread(lambda: part.load(self.settings)))
         except Exception as error:  # whatever failed, the node keeps its current state
             self._results[part.name, "refused"] += 1
             reasons = str(error).splitlines() if isinstance(error, AmberioError) else [repr(error)]

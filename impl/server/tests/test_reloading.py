@@ -1,7 +1,9 @@
 """SIGHUP reloads each part independently; a refused file changes nothing."""
 
 import asyncio
+import threading
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -9,10 +11,12 @@ import structlog
 import yaml
 from structlog.testing import LogCapture
 
+from impl.access.keys_file import KeysFile
 from impl.config.file import load
 from impl.config.settings import Settings
 from impl.errors import ConfigError
 from impl.server.reloading import Reloads
+from impl.tests.waiting import WAIT_S
 
 NODE = {"node_id": "n1", "bind_addr": "127.0.0.1:8080", "disks": [{"path": "/data/n1"}]}
 
@@ -94,3 +98,16 @@ def test_a_configuration_with_faults_is_refused_as_a_whole_and_files_that_it_nam
     is_accepted, lines = operator.reload()
     assert not is_accepted and len(lines) == 2, "each fault has its line"
     assert levels == ["info"]
+
+
+def test_keys_are_reloaded_while_requests_occupy_all_shared_threads(operator: Operator) -> None:
+    async def check() -> None:
+        (loop := asyncio.get_running_loop()).set_default_executor(ThreadPoolExecutor(1))
+        loop.run_in_executor(None, (over := threading.Event()).wait)
+        try:
+            await asyncio.wait_for(KeysFile(None).look(operator.file, operator.reloads.reload), WAIT_S)
+        finally:
+            over.set()
+
+    asyncio.run(check())
+    assert operator.results() == {("configuration", "loaded"): 1}
