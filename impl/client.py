@@ -16,6 +16,11 @@ class Client(msgspec.Struct, frozen=True):
     address: str = ""
     account: str = ""
 
+    @property
+    def principal(self) -> str:
+        """Who gets one share of a resource: an account with all its users, or else an address."""
+        return self.account or f"@{self.address}"
+
 
 CLIENT: Final[ContextVar[Client]] = ContextVar("client", default=Client())  # noqa: B039 - it is frozen
 

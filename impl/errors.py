@@ -150,6 +150,20 @@ class TooLarge(AmberioError):
     remedy = "Send less, or raise `limits.object_bytes_max`."
 
 
+class DocumentTooLarge(TooLarge):
+    """The request, what it reads, or its response needs more memory than one request may have."""
+
+    code, status = "DocumentTooLarge", 413
+    remedy = "Send or ask for less, or raise `limits.documents_bytes_max` ([limits](overload.md))."
+
+
+class JobLimitExceeded(InvalidArgument):
+    """A query, or work on a table, needs more memory or time than a worker process has."""
+
+    code, status = "JobLimitExceeded", 400
+    remedy = "Ask for less, or raise `limits.worker_bytes_max` or `limits.worker_s` ([limits](overload.md))."
+
+
 class QuotaExceeded(AmberioError):
     """The write would exceed the bucket's quota; nothing was written."""
 

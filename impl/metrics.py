@@ -134,6 +134,8 @@ AUDIT_EVENTS: Final = Counter("amberio_audit_events", "Events recorded in the au
 AUDIT_LOST: Final = Counter("amberio_audit_lost", "Audit events dropped, as too many waited for the disk.")
 HTTP_IN_FLIGHT: Final = Gauge("amberio_http_in_flight", "Requests that are being answered.")
 HTTP_UNREAD_BYTES: Final = Gauge("amberio_http_unread_bytes", "Memory for bodies that have arrived and wait.")
+DOCUMENT_BYTES: Final = Gauge("amberio_document_bytes", "Memory that requests have reserved for documents.")
+WORKERS_BUSY: Final = Gauge("amberio_workers_busy", "Worker processes that are running a job.")
 HTTP_CONNECTIONS: Final = Gauge("amberio_http_connections", "Open client connections.")
 GRPC_CALL_SECONDS: Final = Histogram(
     "amberio_grpc_call_seconds",

@@ -1,6 +1,7 @@
 """The catalog over a node double, without sockets. The account `acme` owns the warehouse `lake`."""
 
 import asyncio
+import atexit
 import json
 from collections.abc import Awaitable, Callable
 from typing import Any, NamedTuple
@@ -15,15 +16,23 @@ from impl.api.iam.tests.rig import OWNER, Iam
 from impl.api.iceberg.api import IcebergApi
 from impl.api.iceberg.catalog.files import Objects
 from impl.api.iceberg.catalog.warehouse import Catalog
+from impl.api.quotas import Quotas
 from impl.api.s3.bucket.bucket_guard import BucketGuard
 from impl.api.writers import Writers
 from impl.doors import RealRandom
 from impl.protocol.change import NO_CONDITION
+from impl.request_scope import DocumentBudget
+from impl.workers.pool import WorkerPool
 from tracegen.systems.amberio.drills import appends
 
 BOB = Identity("AKIABOB", "bob")
 TABLES = "namespaces/db/tables"
 T = f"{TABLES}/t"
+KEEPING_TWO = {"write.metadata.delete-after-commit.enabled": "true", "write.metadata.previous-versions-max": "2"}
+DOCUMENTS = DocumentBudget(128 * 2**20, wait_s=60)
+WORKERS = WorkerPool(4, 512 * 2**20, timeout_s=240)
+"""Shared by all tests, as a worker takes seconds to import pyiceberg."""
+atexit.register(WORKERS.close)
 
 
 class Reply(NamedTuple):
@@ -40,8 +49,9 @@ class Lake(Iam):
         if peer is not None:
             self.node, self.directory = peer.node, peer.directory
         vars(self.node)["_pass"] = self._round_trip
-        objects = Objects(Writers(self.node), Encryption.without_keys(self.node), BucketGuard(self.node), RealRandom())
-        self.catalog = Catalog(objects, self.directory, "us-east-1", is_open=False)
+        encryption, quotas = Encryption(self.node, self.directory.keys, RealRandom()), Quotas(self.node, self.clock)
+        objects = Objects(Writers(self.node), encryption, BucketGuard(self.node), quotas, RealRandom())
+        self.catalog = Catalog(objects, self.directory, WORKERS, "us-east-1", is_open=False)
         self.iceberg = IcebergApi(self.catalog, Verifier(self.directory.ring, None, True, directory=self.directory))
 
     async def _round_trip(self) -> None:

@@ -1,8 +1,8 @@
 """Writers control a table's files. That must not lead the server to other data, or cost it data or its memory."""
 
-import asyncio
 import io
 import json
+from functools import partial
 from typing import Any
 from unittest.mock import patch
 
@@ -15,11 +15,15 @@ from pyiceberg.manifest import DataFile, DataFileContent, FileFormat
 from pyiceberg.typedef import Record
 
 from impl.access.tests.policies import S3, allow, deny
+from impl.api.encryption.envelope import Method, envelope_of
+from impl.api.encryption.service import AWS_MANAGED_KEY
 from impl.api.iam.tests.rig import OWNER, PROPERTIES, arn
+from impl.api.iceberg.catalog.job_files import JobFiles
 from impl.api.iceberg.formats import rewriting
 from impl.api.iceberg.formats.file_io import BucketIO
 from impl.api.iceberg.formats.scans import Table
-from integration.iceberg_rig import TABLES, Lake, T, new, setting, story
+from impl.api.iceberg.formats.tables import Change
+from integration.iceberg_rig import BOB, KEEPING_TWO, TABLES, WORKERS, Lake, T, new, setting, story
 from tracegen.systems.amberio.drills.appends import REBASING
 
 pytestmark = pytest.mark.gate
@@ -31,16 +35,33 @@ PURGE = "?purgeRequested=true"
 async def fill(lake: Lake, files: int = 1) -> str:
     """Append files of 1,000 equal rows to T, whose manifest claims a byte for each. Returns the manifest list."""
     metadata, warehouse = await lake.metadata(), await lake.catalog.open("lake", OWNER, PROPERTIES)
-    table, content = Table(metadata, BucketIO(warehouse.own_files(metadata["location"]))), io.BytesIO()
+    change = await lake.catalog.run(
+        partial(_appended, metadata, files, lake.clock.now_ms()), JobFiles(warehouse.own_files(metadata["location"]))
+    )
+    await lake.ok(f"POST {T}", {"updates": change.updates})
+    return str(change.updates[0]["snapshot"]["manifest-list"])
+
+
+async def _appended(metadata: Any, files: int, now_ms: int, host: JobFiles) -> Change:
+    table, content = Table(metadata, BucketIO(host)), io.BytesIO()
     parquet.write_table(pyarrow.table({"n": [7] * 1000}, schema_to_pyarrow(table.model.schema())), content)
     fields: Any = {"content": DataFileContent.DATA, "file_format": FileFormat.PARQUET, "partition": Record()}
     fields |= {"record_count": 1000, "file_size_in_bytes": 1}
     added = [DataFile.from_args(file_path=f"{metadata['location']}/{n}.parquet", **fields) for n in range(files)]
     for file in added:
-        await lake.put(file.file_path[5:], content.getvalue())
-    change = await asyncio.to_thread(rewriting._Snapshot(table).commit, "append", added, set(), lake.clock.now_ms())
-    await lake.ok(f"POST {T}", {"updates": change.updates})
-    return str(change.updates[0]["snapshot"]["manifest-list"])
+        await host.write(file.file_path, content.getvalue())
+    return rewriting._Snapshot(table).commit("append", added, set(), now_ms)
+
+
+def limited(name: str, value: int) -> Any:
+    """A context in which jobs run with another value of a constant in FORMATS."""
+    run = WORKERS.run
+    return patch.object(WORKERS, "run", lambda job, host, **how: run(partial(_patched, name, value, job), host, **how))
+
+
+async def _patched(name: str, value: int, job: Any, host: JobFiles) -> Any:
+    with patch(".".join((FORMATS, name)), value):
+        return await job(host)
 
 
 def padded(content: bytes, kind: object, value: object, codec: str = "null") -> bytes:
@@ -119,7 +140,7 @@ async def test_a_small_avro_file_is_not_decoded_into_much(lake: Lake) -> None:
     for codec in ("deflate", "bzip2"):
         for size_bytes, status in ((10, 200), (2**20, 400)):
             await lake.put(location[5:], padded(honest, "bytes", bytes(size_bytes), codec))
-            with patch(f"{FORMATS}.decoding.AVRO_BYTES_MAX", 2**20):
+            with limited("decoding.AVRO_BYTES_MAX", 2**20):
                 assert await lake.status(f"POST {T}/plan") == status
 
 
@@ -151,9 +172,41 @@ async def test_a_negative_length_does_not_turn_the_decoder_back(lake: Lake) -> N
 async def test_rows_are_merged_by_their_decoded_size_whatever_the_manifest_claims(lake: Lake) -> None:
     await fill(lake, files=5)
     plan = {"compact-below-bytes": 10**6}
-    with patch(f"{FORMATS}.decoding.PARQUET_BYTES_MAX", 4000):
+    with limited("decoding.PARQUET_BYTES_MAX", 4000):
         assert await lake.status(f"POST {T}/maintenance", plan) == 400
-    with patch(f"{FORMATS}.rewriting.ROWS_BYTES_MAX", 12_000):
+    with limited("rewriting.ROWS_BYTES_MAX", 12_000):
         await lake.ok(f"POST {T}/maintenance", plan)
     tasks = (await lake.ok(f"POST {T}/plan"))["file-scan-tasks"]
     assert [each["data-file"]["record-count"] for each in tasks] == [2000, 2000, 1000]
+
+
+@story
+async def test_all_that_the_server_derives_from_encrypted_files_is_encrypted(lake: Lake) -> None:
+    await fill(lake, files=2)
+    loaded, method = await lake.ok(f"GET {T}"), Method("aws:kms", AWS_MANAGED_KEY)
+    files = (await lake.catalog.open("lake", OWNER, PROPERTIES)).own_files(loaded["metadata"]["location"])
+    await lake.ok("PUT catalog/storage-key")
+    await lake.ok(f"PUT {T}/role-binding", {"role": "TableReader", "principals": ["bob"]})
+    await lake.ok(f"POST {T}/data-filters", {"principals": ["bob"], "row-filter": "n = 7"})
+    for source, line, body, who in (
+        (f"{files.directory}/1.parquet", f"GET {T}", None, BOB),
+        (loaded["metadata-location"], f"POST {T}/maintenance", {"compact-below-bytes": 10**6}, OWNER),
+    ):
+        content = lake.content(source)
+        await files.delete(source)
+        await files.write(source, content, method)
+        before = set(lake.node.heads)
+        await lake.ok(line, body, who)
+        written = [envelope_of(head.attributes) for path, head in lake.node.heads.items() if path not in before]
+        assert [each and each.method for each in written] == [method] * 4, "rows, manifest, list and metadata"
+
+
+@story
+async def test_a_forged_metadata_log_has_no_other_file_deleted(lake: Lake) -> None:
+    await fill(lake)
+    loaded = await lake.ok(f"POST {T}", setting(**KEEPING_TWO))
+    rows = f"{loaded['metadata']['location']}/0.parquet"
+    loaded["metadata"]["metadata-log"][0]["metadata-file"] = rows
+    await lake.put(loaded["metadata-location"][5:], json.dumps(loaded["metadata"]).encode())
+    assert rows not in str(await lake.ok(f"POST {T}", setting(a="b")))
+    assert lake.content(rows)

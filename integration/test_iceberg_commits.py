@@ -8,10 +8,11 @@ from unittest.mock import patch
 from impl import metrics
 from impl.api.iceberg import upkeep
 from impl.api.iceberg.catalog import store
-from impl.api.iceberg.operations.maintenance import expired
+from impl.api.iceberg.catalog.files import Files
+from impl.api.iceberg.formats.properties import expired_snapshots
 from impl.errors import NoQuorum, OutcomeUnknown
 from impl.tests.moved import assert_moved
-from integration.iceberg_rig import TABLES, Lake, T, named, new, setting, story
+from integration.iceberg_rig import DOCUMENTS, KEEPING_TWO, TABLES, Lake, T, named, new, setting, story
 from tracegen.systems.amberio.drills.appends import REBASING, SCHEMA, chain, idempotency_key, manifests
 
 
@@ -70,7 +71,7 @@ async def test_wherever_a_transaction_breaks_off_it_is_atomic_and_its_retry_appl
             await lake.ok("POST transactions/commit", body, **key)
         assert await commits() == {done + 1}
     lake.clock.ahead_s = 86_400 * 3650
-    await upkeep.look(lake.catalog)
+    await upkeep.look(lake.catalog, DOCUMENTS)
     assert not (await lake.node.list(store.RECORDS, 10, None, False)).items
 
 
@@ -147,7 +148,7 @@ async def test_a_schedule_runs_when_it_is_due(lake: Lake) -> None:
     for id_, ahead_s, left in ((1, 0, 1), (2, 0, 2), (3, 200, 1)):
         await lake.ok(f"POST {T}", await lake.append(id_))
         lake.clock.ahead_s = ahead_s
-        await upkeep.look(lake.catalog)
+        await upkeep.look(lake.catalog, DOCUMENTS)
         assert (await lake.ok(f"GET {T}/maintenance"))["snapshots"] == left
     assert_moved(lake.catalog.metrics, metrics.ICEBERG_MAINTENANCE)
 
@@ -167,4 +168,66 @@ def test_expiry_keeps_tags_young_snapshots_and_what_each_branch_asks_for() -> No
         "old": {"type": "branch", "snapshot-id": 5, "min-snapshots-to-keep": 2},
         "main": {"type": "branch", "snapshot-id": 9},
     }
-    assert expired({"snapshots": snapshots, "refs": refs}, now_ms=10, age_ms=3, keep=1) == [1, 3, 6, 7]
+    assert expired_snapshots({"snapshots": snapshots, "refs": refs}, now_ms=10, age_ms=3, keep=1) == [1, 3, 6, 7]
+
+
+@story
+async def test_metadata_files_are_deleted_as_they_leave_the_log_if_the_table_says_so(lake: Lake) -> None:
+    await lake.ok(f"POST {T}", setting(**KEEPING_TWO))
+    for number in "0123":
+        await lake.ok("POST transactions/commit", {"table-changes": [{"identifier": named("t"), **setting(a=number)}]})
+        loaded = await lake.ok(f"POST {T}", setting(b=number))
+        logged = {loaded["metadata-location"], *(each["metadata-file"] for each in loaded["metadata"]["metadata-log"])}
+        live = {
+            f"s3://{path}" for path, head in lake.node.heads.items() if path.startswith("lake/") and not head.deleted
+        }
+        assert live == logged and len(live) == 3
+
+
+@story
+async def test_a_request_survives_the_deletion_of_the_metadata_file_that_it_was_about_to_read(lake: Lake) -> None:
+    await lake.ok(f"POST {T}", setting(**KEEPING_TWO))
+
+    async def overtaken(files: Files, location: str) -> object:
+        delay.stop()
+        for number in "012":
+            await Lake(lake).ok(f"POST {T}", setting(a=number))
+        return await files.open(location)
+
+    for line in (f"GET {T}", f"POST {T}"):
+        (delay := patch.object(Files, "open", overtaken)).start()
+        await lake.ok(line, setting(b="c"))
+
+
+@story
+async def test_a_property_that_the_catalog_would_ignore_is_refused(lake: Lake) -> None:
+    for name, value in {
+        "write.metadata.compression-codec": "gzip",
+        "write.metadata.path": "s3://lake/elsewhere",
+        "write.metadata.delete-after-commit.enabled": "yes",
+        "history.expire.min-snapshots-to-keep": "many",
+        "gc.enabled": "off",
+    }.items():
+        for line, body in (
+            (f"POST {T}", setting(**{name: value})),
+            (f"POST {TABLES}", new("u", properties={name: value})),
+        ):
+            reply = await lake.ask(line, body)
+            assert reply.status == 400 and name in reply.json["error"]["message"]
+
+
+@story
+async def test_expiry_retains_what_the_properties_of_the_table_retain(lake: Lake) -> None:
+    for snapshot_id in (1, 2, 3, 4):
+        await lake.ok(f"POST {T}", await lake.append(snapshot_id))
+    tag = {"action": "set-snapshot-ref", "ref-name": "old", "type": "tag", "snapshot-id": 1}
+    await lake.ok(f"POST {T}", {"updates": [tag]})
+    lake.clock.ahead_s = 60
+    for retention, kept in (
+        ({"max-snapshot-age-ms": "3600000"}, [1, 2, 3, 4]),
+        ({"max-snapshot-age-ms": "0", "min-snapshots-to-keep": "2"}, [1, 3, 4]),
+        ({"max-ref-age-ms": "1000"}, [3, 4]),
+    ):
+        await lake.ok(f"POST {T}", setting(**{f"history.expire.{name}": value for name, value in retention.items()}))
+        await lake.ok(f"POST {T}/maintenance", {"expire-after-s": 0})
+        assert [each["snapshot-id"] for each in (await lake.metadata())["snapshots"]] == kept

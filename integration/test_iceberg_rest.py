@@ -4,7 +4,7 @@ import json
 from typing import Any
 
 from impl.api.iceberg import upkeep
-from integration.iceberg_rig import TABLES, Lake, T, named, new, setting, story
+from integration.iceberg_rig import DOCUMENTS, TABLES, Lake, T, named, new, setting, story
 
 VIEWS = "namespaces/db/views"
 
@@ -122,5 +122,5 @@ async def test_a_warehouse_of_the_first_catalog_is_converted_once(lake: Lake) ->
 async def test_a_new_bucket_has_nothing_of_an_earlier_one_of_its_name(lake: Lake) -> None:
     await lake.bucket("lake", creation_id="2")
     assert (await lake.ok("GET namespaces"))["namespaces"] == []
-    await upkeep.look(lake.catalog)
+    await upkeep.look(lake.catalog, DOCUMENTS)
     assert not (await lake.node.list("/i/", 10, None, False)).items

@@ -8,7 +8,7 @@ from typing import Final
 from impl.api.encryption import frames
 from impl.api.encryption.envelope import Envelope, Method, envelope_of
 from impl.api.encryption.service import key_name
-from impl.api.s3.select import child
+from impl.api.s3.select.job import run
 from impl.api.s3.select.request import Job, SelectObjectContentRequest
 from impl.api.s3.wire import properties, sse, xml_structs
 from impl.api.s3.wire.errors import InvalidQuery
@@ -82,5 +82,5 @@ def query(fuzzed: bytes) -> None:
     request = xml_structs.read(asked if asked.startswith(b"<") else usual, SelectObjectContentRequest)
     if not asked.startswith(b"<"):
         request.expression = asked.decode("latin-1")
-    if fault := child.run(Job(request, len(body)), io.BytesIO(body))[0].fault:
+    if fault := run(Job(request, len(body)), io.BytesIO(body))[0].fault:
         raise InvalidQuery(fault)

@@ -201,6 +201,11 @@ MEANINGS: Final = {
         "unread_bytes_max": "memory for bodies that have arrived and wait",
         "uploads_bytes_max": "memory for uploads under way",
         "downloads_bytes_max": "memory for downloads under way",
+        "documents_bytes_max": "memory for what requests hold whole: JSON, XML, gRPC messages, listings; "
+        "an account gets a quarter. Requests to volumes have as much again",
+        "workers_max": "worker processes for Select, the catalog and sharing; an account gets half",
+        "worker_bytes_max": "memory of each worker process",
+        "worker_s": "seconds that a job in a worker may take; ten times as many to compact or filter a table",
     },
     "storage": {
         "engine": "what keeps the metadata and small bodies ([how to choose](engines.md)); nodes may differ",
@@ -247,6 +252,8 @@ MEANINGS: Final = {
         "events_max": "how many events of each kind a node keeps; each takes about 400 bytes",
         "directory": "where the node keeps them; no two nodes may share it",
     },
+    "catalog": {"enabled": "serve the [Iceberg catalog](iceberg.md), and maintain its tables"},
+    "sharing": {"enabled": "serve [Delta Sharing](delta-sharing.md) to recipients"},
     "console": {"enabled": "serve the [console](console.md), and put stored pages into a sandbox"},
     "trace": {
         "enabled": "write a trace that `checker` can judge",

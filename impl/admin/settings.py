@@ -1,4 +1,4 @@
-"""The sections `audit` and `console` of the configuration."""
+"""The section `audit` of the configuration."""
 
 from pathlib import Path
 
@@ -18,18 +18,7 @@ class AuditSettings(msgspec.Struct, frozen=True):
     directory: Path | None = None
 
 
-class ConsoleSettings(msgspec.Struct, frozen=True):
-    """Whether the node serves the console."""
-
-    enabled: bool = True
-
-
 def read_audit(section: Section) -> AuditSettings:
     """Read the section `audit`."""
     events_max = section.integer("events_max", AuditSettings().events_max, low=10, high=1_000_000)
     return AuditSettings(section.boolean("objects", False), events_max, section.path("directory", ""))
-
-
-def read_console(section: Section) -> ConsoleSettings:
-    """Read the section `console`."""
-    return ConsoleSettings(section.boolean("enabled", True))

@@ -112,6 +112,7 @@ class HttpMetrics(Collector):
             yield metrics.HTTP_IN_FLIGHT.of(self._edge.in_flight)
             unread_bytes = self._edge.unread.bytes
             yield metrics.HTTP_UNREAD_BYTES.of(unread_bytes)
+            yield metrics.DOCUMENT_BYTES.of(self._edge.documents.held_bytes)
             yield metrics.HTTP_CONNECTIONS.of(open_connections)
 
 

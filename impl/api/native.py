@@ -14,7 +14,8 @@ from impl.api.encryption.service import Encryption, default_of
 from impl.api.http.body import BodyStream, WholeBody, require_digest
 from impl.api.http.exchange import Answer, HeaderPairs, Operation, Request, error_answer, json_answer
 from impl.api.http.routes import Route
-from impl.api.node_face import ObjectNode, Written
+from impl.api.node_face import BodySource, ObjectNode, Written
+from impl.api.quotas import Quotas
 from impl.api.rights import BLOBS, on_list, on_object, on_requested_path
 from impl.api.versions import blob_id, no_room, spelled
 from impl.api.writers import Writers
@@ -32,6 +33,7 @@ from impl.errors import (
 )
 from impl.model import INLINE_BODY_BYTES_MAX, DiskStatus, Head
 from impl.protocol.change import Condition
+from impl.request_scope import LISTING_BYTES, reserve
 
 PREFIX: Final = "/_/api/v1"
 HEALTH: Final = PREFIX + "/healthz"
@@ -116,7 +118,14 @@ class SlotAnswer(msgspec.Struct, frozen=True):
 class NativeApi:
     """The native API of one node. `draining`: the node is about to stop."""
 
-    def __init__(self, node: ObjectNode, encryption: Encryption | None = None, writers: Writers | None = None) -> None:
+    def __init__(
+        self,
+        node: ObjectNode,
+        encryption: Encryption | None = None,
+        writers: Writers | None = None,
+        quotas: Quotas | None = None,
+    ) -> None:
+        self._quotas = quotas
         self.writers = writers or Writers(node)
         self.encryption = encryption or Encryption.without_keys(node)
         self._node = node
@@ -152,7 +161,7 @@ class NativeApi:
             require_digest(request.body, "md5", md5, "Content-MD5")
         if _is_versioned(request, query):
             return await self._put_version(request, path, condition)
-        body = request.body
+        body = await self._admitted(request, path)
         if isinstance(body, BodyStream) and body.size_bytes is not None and body.size_bytes <= INLINE_BODY_BYTES_MAX:
             body = await body.read_all(INLINE_BODY_BYTES_MAX)
         content_type = arguments.content_type(request.header(b"content-type"))
@@ -176,9 +185,17 @@ class NativeApi:
         )
         return json_answer(200 if replayed else 201, answer, _version_headers(etag, written.generation))
 
+    async def _admitted(self, request: Request, path: str) -> bytes | BodySource:
+        """The body to store. The guard has checked the quota for one whose length is known."""
+        body = request.body
+        if self._quotas is None or isinstance(body, bytes) or body.size_bytes is not None:
+            return body
+        return await self._quotas.admit(request.bucket, path, body)
+
     async def _put_version(self, request: Request, path: str, condition: Condition) -> Answer:
         """Write a new version. Its body always goes into parts, as the head holds it next to other versions."""
-        body = request.body if isinstance(request.body, BodyStream) else WholeBody(request.body)
+        admitted = await self._admitted(request, path)
+        body = WholeBody(admitted) if isinstance(admitted, bytes) else admitted
         content_type = arguments.content_type(request.header(b"content-type"))
         stored, sealed = await self.encryption.store_in(request.bucket, path, body, 0)
         if (fault := no_room(await self._node.head(path), len(stored.parts), _write_id(request))) is not None:
@@ -308,6 +325,7 @@ class NativeApi:
     async def list(self, request: Request) -> Answer:
         """A page of the objects whose path begins with a prefix."""
         query = arguments.query_arguments(request.query)
+        await reserve("listing", LISTING_BYTES)
         listing = await self._node.list(
             arguments.list_prefix(query.get("prefix", "")),
             arguments.list_limit(query.get("limit")),

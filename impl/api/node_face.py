@@ -3,7 +3,6 @@
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from typing import Protocol
 
-from impl.api.http.body import BodyStream
 from impl.model import (
     INLINE_BODY_BYTES_MAX,
     NULL_VERSION,
@@ -176,7 +175,7 @@ class Node(Protocol):
     def locate(self, path: str) -> tuple[int, ReplicaSet]: ...
     def by_preference(self, nodes: Sequence[str]) -> Sequence[str]: ...
     async def put(
-        self, path: str, body: bytes | BodyStream, *, condition: Condition, write_id: str | None, content_type: str
+        self, path: str, body: bytes | BodySource, *, condition: Condition, write_id: str | None, content_type: str
     ) -> Written: ...
     async def delete(
         self,

@@ -13,10 +13,13 @@ from typing import Final, Protocol
 import msgspec
 
 from impl.api.http.exchange import Answer, Handler, Request, error_answer, read_body
+from impl.client import is_account
 from impl.cluster.secret import CHALLENGE, PROOF, Secret
 from impl.errors import DigestMismatch, Overloaded, Unauthorised
 from impl.model import PART_BYTES
 
+ACCOUNT: Final = "/nodes"
+"""Under this name, other nodes have a share of their own in the budgets."""
 GOOD_S: Final = 60.0
 SPENT_MAX: Final = 100_000
 
@@ -54,6 +57,7 @@ class NodesOnly:
                 self._spend(request.headers[CHALLENGE].decode("latin-1"))
             except Unauthorised as error:
                 return error_answer(error, request.request_id, ((CHALLENGE.decode(), self._challenge()),))
+            is_account(ACCOUNT)
             body = await read_body(request, PART_BYTES)
             if hashlib.sha256(body).hexdigest() != digest:
                 raise DigestMismatch("the body is not the one that was signed; nothing was done")

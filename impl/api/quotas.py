@@ -7,13 +7,16 @@ Spec: Quota.tla.
 """
 
 import asyncio
+from functools import partial
 from math import inf
+from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
 from impl.access.bucket import Bucket, Quota
-from impl.api.node_face import Node
+from impl.api.node_face import BodySource, Node
+from impl.api.spool import spooled
 from impl.api.walking import walk
 from impl.doors import Clock
 from impl.errors import AmberioError, QuotaExceeded
@@ -79,9 +82,10 @@ class _Ledger:
 
 
 class Quotas:
-    """Measures buckets, and admits writes to them."""
+    """Measures buckets, and admits writes to them. Without a `spool_directory`, the system's temporary one is used."""
 
-    def __init__(self, node: Node, clock: Clock) -> None:
+    def __init__(self, node: Node, clock: Clock, spool_directory: Path | None = None) -> None:
+        self._spool_directory = spool_directory
         self._node = node
         self._clock = clock
         self._ledgers: dict[tuple[str, str, Quota | None], _Ledger] = {}
@@ -115,6 +119,18 @@ class Quotas:
             task.add_done_callback(ledger.running.pop)
         ledger.running[task] = ledger.running.get(task, _Amount()) + more
         ledger.admitted += more
+
+    async def admit(self, bucket: Bucket | None, path: str, body: BodySource) -> BodySource:
+        """The body to store, once there is room for all of it. Raises QuotaExceeded, DiskFull, and the body's errors.
+
+        Stored parts stay until they are collected, so a body of unknown length is spooled until its length is known.
+        """
+        if bucket is None or (quota := bucket.documents.quota) is None:
+            return body
+        await self.reserve(bucket, path, body.size_bytes or 0)
+        if body.size_bytes is not None or quota.bytes_max is None:
+            return body
+        return await spooled(body, self._spool_directory, partial(self.reserve, bucket, path))
 
     async def _growth(self, bucket: Bucket, path: str | None, size_bytes: int) -> _Amount:
         if path is None:

@@ -11,9 +11,9 @@ from typing import Any, NotRequired, TypedDict, Unpack, cast
 from msgspec.structs import replace
 
 from impl.access.bucket import Bucket
-from impl.api.http.body import BodyStream, WholeBody
+from impl.api.http.body import WholeBody
 from impl.api.http.exchange import Request
-from impl.api.node_face import ObjectNode, Written
+from impl.api.node_face import BodySource, ObjectNode, Written
 from impl.api.outbox import owed
 from impl.api.outbox.entries import Entry, Origin, announced, finished, withdrawn
 from impl.api.outbox.registers import Outboxes
@@ -75,7 +75,7 @@ class _Writer:
     def __getattr__(self, name: str) -> Any:
         return getattr(self._node, name)
 
-    async def put(self, path: str, body: bytes | BodyStream, *, content_type: str, **terms: Unpack[_Terms]) -> Written:
+    async def put(self, path: str, body: bytes | BodySource, *, content_type: str, **terms: Unpack[_Terms]) -> Written:
         stored = await self._node.store(path, WholeBody(body) if isinstance(body, bytes) else body)
         return await self.write(path, stored, content_type=content_type, **terms)
 

@@ -4,11 +4,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from impl.config.section import Section
-from impl.config.settings import GrpcSettings, NodeSettings, OpenTelemetrySettings, S3Settings
+from impl.config.settings import GrpcSettings, Limits, NodeSettings, OpenTelemetrySettings, S3Settings
 from impl.errors import ConfigError
 
 
-def read_grpc(section: Section, nodes: Sequence[NodeSettings], s3: S3Settings) -> GrpcSettings:
+def read_grpc(section: Section, nodes: Sequence[NodeSettings], s3: S3Settings, limits: Limits) -> GrpcSettings:
     """Read the section `grpc`."""
     usual = GrpcSettings()
     enabled = section.boolean("enabled", usual.enabled)
@@ -18,11 +18,15 @@ def read_grpc(section: Section, nodes: Sequence[NodeSettings], s3: S3Settings) -
         section.fault("enabled", "true", "gRPC is served through the S3 API; set s3.enabled to true")
     if enabled and s3.credentials_file is not None and not s3.simple_keys:
         section.fault("enabled", "true", "its clients send their secret with each call; allow that with s3.simple_keys")
-    return GrpcSettings(
+    settings = GrpcSettings(
         enabled,
         section.integer("calls_max", usual.calls_max, low=1, high=65536),
         section.integer("message_bytes_max", usual.message_bytes_max, low=1024, high=2**30),
     )
+    if enabled and (least := 8 * settings.message_bytes_max) > limits.documents_bytes_max:
+        remedy = f"use less, or set limits.documents_bytes_max to {least} or more"
+        section.fault("message_bytes_max", settings.message_bytes_max, remedy)
+    return settings
 
 
 def read_opentelemetry(section: Section) -> OpenTelemetrySettings:

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from impl.access.settings import read_access, read_monitoring, read_native
-from impl.admin.settings import read_audit, read_console
+from impl.admin.settings import read_audit
 from impl.archive.settings import read_archive, read_scan
 from impl.cluster.registry.settings import read_registry
 from impl.config.extras import read_grpc, read_opentelemetry
@@ -29,6 +29,7 @@ from impl.config.settings import (
     Replication,
     S3Settings,
     Settings,
+    Switch,
     TraceSettings,
 )
 from impl.config.storage import read_coding, read_root, read_storage
@@ -113,20 +114,22 @@ def read_settings(root: Section) -> Settings:
         storage=read_storage(root, storage, nodes),
         replication=_read_replication(cluster.section("replication"), sum(not node.is_added for node in nodes)),
         auth=AuthSettings(_read_secret(root.section("auth", required=True))),
-        limits=_read_limits(root.section("limits"), len(nodes)),
+        limits=(limits := _read_limits(root.section("limits"), len(nodes))),
         healing=_read_healing(root.section("healing")),
         bodies=read_coding(root, storage, len(nodes), archive),
         trace=_read_trace(root.section("trace")),
         logging=_read_logging(root.section("logging")),
         routes=_read_routes(root.section("routes"), nodes),
         s3=(s3 := _read_s3(root.section("s3"))),
-        grpc=read_grpc(root.section("grpc"), nodes, s3),
+        grpc=read_grpc(root.section("grpc"), nodes, s3, limits),
         opentelemetry=read_opentelemetry(root.section("opentelemetry")),
         native=read_native(root.section("native")),
         access=read_access(root.section("access")),
         monitoring=read_monitoring(root.section("monitoring")),
         audit=read_audit(root.section("audit")),
-        console=read_console(root.section("console")),
+        console=Switch(root.section("console").boolean("enabled", True)),
+        catalog=Switch(root.section("catalog").boolean("enabled", True)),
+        sharing=Switch(root.section("sharing").boolean("enabled", True)),
         tls=_read_tls(root, nodes),
         volumes=read_volumes(root.section("volumes"), {name for node in nodes for name, _ in node.block_bind_addrs}),
         peer_tls=_read_peer_tls(root, nodes),
@@ -248,6 +251,10 @@ def _read_secret(auth: Section) -> str:
     return secret
 
 
+_LIMITS_MIN = {"documents_bytes_max": 32 * 2**20, "worker_bytes_max": 384 * 2**20}
+"""With less, the largest documents of S3 do not fit, or the libraries of a worker."""
+
+
 def _read_limits(section: Section, nodes: int) -> Limits:
     usual = Limits(lame_duck_s=LAME_DUCK_S if nodes > 1 else 0.0)
     values: dict[str, int | float] = {}
@@ -256,7 +263,7 @@ def _read_limits(section: Section, nodes: int) -> Limits:
         if isinstance(default, bool):
             values[name] = section.boolean(name, default)
         elif isinstance(default, int):
-            values[name] = section.integer(name, default, low=1, high=2**50)
+            values[name] = section.integer(name, default, low=_LIMITS_MIN.get(name, 1), high=2**50)
         else:
             values[name] = section.number(name, default, above=0.0, or_zero=name == "lame_duck_s")
     least = 2 * INLINE_BODY_BYTES_MAX * int(values["requests_max"])

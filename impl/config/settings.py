@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 
 from impl.access.settings import AccessSettings, MonitoringSettings, NativeSettings
-from impl.admin.settings import AuditSettings, ConsoleSettings
+from impl.admin.settings import AuditSettings
 from impl.api.http.limits import HttpLimits
 from impl.archive.settings import ArchiveSettings, ScanSettings
 from impl.bodies.settings import BodySettings
@@ -91,7 +91,9 @@ class Limits(HttpLimits, frozen=True):
     it then waits for requests to finish (impl/server/stopping.py). `request_s` is how long a write or read may wait for
     its quorum, or for memory; `cache_bytes` bounds the registers kept in memory, `uploads_bytes_max` and
     `downloads_bytes_max` bodies above 64 KiB while they are on their way. Without `read_leases`, each request reads its
-    bucket, identity and upload from a quorum (impl/node/request/read_leases.py).
+    bucket, identity and upload from a quorum (impl/node/request/read_leases.py). `documents_bytes_max` bounds what
+    requests hold whole (impl/request_scope.py). The limits of workers are those of impl/workers/pool.py; `worker_s` is
+    below the 60 s that SDKs wait for a response.
     """
 
     lame_duck_s: float = 0.0
@@ -101,6 +103,10 @@ class Limits(HttpLimits, frozen=True):
     cache_bytes: int = 64 * 1024 * 1024
     uploads_bytes_max: int = 128 * 1024 * 1024
     downloads_bytes_max: int = 128 * 1024 * 1024
+    documents_bytes_max: int = 128 * 1024 * 1024
+    workers_max: int = 4
+    worker_bytes_max: int = 512 * 1024 * 1024
+    worker_s: float = 50.0
 
     @property
     def http(self) -> HttpLimits:
@@ -160,14 +166,17 @@ class OpenTelemetrySettings(msgspec.Struct, frozen=True):
 
 
 class GrpcSettings(msgspec.Struct, frozen=True):
-    """The gRPC API, on the node's ports for clients and at its `grpc_bind_addr`.
-
-    A call holds one message at a time, so the two limits bound the memory of all calls.
-    """
+    """The gRPC API, on the node's ports for clients and at its `grpc_bind_addr`."""
 
     enabled: bool = False
     calls_max: int = 128
     message_bytes_max: int = 4 * 1024 * 1024
+
+
+class Switch(msgspec.Struct, frozen=True):
+    """The section of an API that has no other settings."""
+
+    enabled: bool = True
 
 
 class AuthSettings(msgspec.Struct, frozen=True):
@@ -220,8 +229,10 @@ class Settings(msgspec.Struct, frozen=True):
     monitoring: MonitoringSettings = MonitoringSettings()
     opentelemetry: OpenTelemetrySettings = OpenTelemetrySettings()
     grpc: GrpcSettings = GrpcSettings()
+    catalog: Switch = Switch()
+    sharing: Switch = Switch()
     audit: AuditSettings = AuditSettings()
-    console: ConsoleSettings = ConsoleSettings()
+    console: Switch = Switch()
     tls: TlsSettings | None = None
     peer_tls: PeerTlsSettings | None = None
     healing: HealingSettings = HealingSettings()

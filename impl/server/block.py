@@ -5,13 +5,14 @@ import contextlib
 from collections.abc import Awaitable, Callable
 
 from impl.api.block.service import VolumeService
-from impl.api.block.serving import Connection, Port
+from impl.api.block.serving import MEMORY_WAIT_S, Connection, Port
 from impl.api.node_face import ObjectNode
 from impl.config.file import WILDCARDS
 from impl.config.settings import Address, Settings
 from impl.config.tls import peer_context
 from impl.doors import RealClock, RealDisk, RealRandom
 from impl.errors import ConfigError
+from impl.request_scope import DocumentBudget
 from impl.volumes.log.trace import Trace
 
 
@@ -19,6 +20,7 @@ class BlockServer:
     """The block service of one node. The tasks of its `service` must be started, and `close` called."""
 
     def __init__(self, settings: Settings, node: ObjectNode) -> None:
+        self._budget = DocumentBudget(settings.limits.documents_bytes_max, MEMORY_WAIT_S)
         self._settings = settings
         self._me = settings.node(node.node_id)
         self._ports: list[Port] = []
@@ -27,7 +29,7 @@ class BlockServer:
     async def listen(self) -> None:
         """Serve each protocol that this node has an address for. Raises ConfigError."""
         for protocol, address in self._me.block_bind_addrs:
-            self._ports.append(Port(self._handler(protocol)))
+            self._ports.append(Port(self._handler(protocol), self._budget))
             await self._ports[-1].listen(address)
 
     async def close(self, wait_s: float) -> None:

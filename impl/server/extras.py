@@ -1,15 +1,19 @@
 """Starts and stops gRPC and OpenTelemetry if they are configured. Their libraries are imported only then."""
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
+from impl.access.auth import Verifier
+from impl.access.errors import S3Error
 from impl.api.grpc.metrics import GrpcMetrics
 from impl.api.http.edge import Edge
 from impl.api.http.routes import Route
 from impl.api.s3.api import PATTERN
 from impl.config.extras import importing
 from impl.config.settings import Settings
+from impl.doors import RealClock
 
 if TYPE_CHECKING:
     from impl.api.grpc.server import GrpcServer
@@ -34,14 +38,18 @@ class Extras:
         self._spans = Spans(self._settings.opentelemetry, node_id, cluster_id)
         return self._spans.around(routes)
 
-    async def start_grpc(self, edge: Edge, routes: Sequence[Route], is_ready: Callable[[], bool]) -> None:
+    async def start_grpc(
+        self, edge: Edge, routes: Sequence[Route], is_ready: Callable[[], bool], verifier: Verifier
+    ) -> None:
         """Serve gRPC on the connections of `edge`, through the very route that serves S3 there."""
         if not self._settings.grpc.enabled:
             return
         with importing("grpc"):
             from impl.api.grpc.server import GrpcServer
         (s3,) = (route for route in routes if route.pattern == PATTERN)
-        self._grpc = GrpcServer(self._settings.grpc, edge, s3, is_ready, self.grpc_metrics)
+        self._grpc = GrpcServer(
+            self._settings.grpc, edge, s3, is_ready, self.grpc_metrics, partial(_account_of, verifier)
+        )
         await self._grpc.start()
 
     async def drain(self, drain_s: float) -> None:
@@ -54,3 +62,12 @@ class Extras:
         await self.drain(0)
         if self._spans is not None:
             await asyncio.to_thread(self._spans.close)
+
+
+async def _account_of(verifier: Verifier, metadata: Mapping[str, str]) -> str:
+    """Wrong credentials count as none here. S3 refuses them, and records that."""
+    headers = {name.encode(): value.encode() for name, value in metadata.items()}
+    try:
+        return (await verifier.verify("GET", "/", "", headers, RealClock().now_ms() / 1000)).identity.owner
+    except S3Error:
+        return ""

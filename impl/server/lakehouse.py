@@ -17,22 +17,33 @@ from impl.api.iceberg.errors import NotInstalled, error_answer
 from impl.api.sharing.registry import Registry
 from impl.background import BackgroundTask, every
 from impl.config.settings import Settings
+from impl.errors import NoSuchRoute
+from impl.request_scope import DocumentBudget
+from impl.workers.pool import Workers
 
 
 class Lakehouse:
     """The routes, the section of the admin API and the background task. Both APIs check access themselves."""
 
-    def __init__(self, objects: Objects, verifier: Verifier, settings: Settings) -> None:
+    def __init__(
+        self, objects: Objects, verifier: Verifier, settings: Settings, workers: Workers, documents: DocumentBudget
+    ) -> None:
         assert verifier.directory is not None
         self._verifier = verifier
-        self._catalog = catalog = Catalog(objects, verifier.directory, settings.s3.region, settings.native.anonymous)
+        catalog = Catalog(objects, verifier.directory, workers, settings.s3.region, settings.native.anonymous)
+        self._catalog = catalog
         self._registry = Registry(catalog)
         self.admin = SharingAdmin(self._registry)
         rest = every(catalog.clock, upkeep.EVERY_S)
-        self.tasks = (BackgroundTask("tables", partial(upkeep.look, catalog), rest, rests_first=True),)
+        maintenance = BackgroundTask("tables", partial(upkeep.look, catalog, documents), rest, rests_first=True)
+        self.tasks = (maintenance,) if settings.catalog.enabled else ()
         self.routes = (
-            _route("iceberg", "iceberg_other", self._iceberg),
-            _route("delta-sharing", "sharing_other", self._sharing),
+            _route("iceberg", "iceberg_other", self._iceberg if settings.catalog.enabled else partial(_off, "catalog")),
+            _route(
+                "delta-sharing",
+                "sharing_other",
+                self._sharing if settings.sharing.enabled else partial(_off, "sharing"),
+            ),
         )
 
     def collect(self) -> Iterable[Metric]:
@@ -41,7 +52,8 @@ class Lakehouse:
 
     async def close(self) -> None:
         """End the background task."""
-        await self.tasks[0].close()
+        for task in self.tasks:
+            await task.close()
 
     def _iceberg(self) -> Handler:
         from impl.api.iceberg.api import IcebergApi
@@ -52,6 +64,13 @@ class Lakehouse:
         from impl.api.sharing.api import SharingApi
 
         return SharingApi(self._registry).handle
+
+
+def _off(section: str) -> Handler:
+    async def refuse(request: Request) -> Answer:
+        return error_answer(NoSuchRoute(f"this API is switched off on this node ({section}.enabled is false)"))
+
+    return refuse
 
 
 def _route(start: str, name: str, load: Callable[[], Handler]) -> Route:

@@ -65,6 +65,7 @@ async def open_ports(
         observer=metrics,
         clock=clock,
         limits=settings.limits.http,
+        documents=services.documents,
         before_bytes=node.flush,
         gathers=settings.trace.enabled,
         upgrades={} if edges else {TARGET: node.rpc},
@@ -74,7 +75,7 @@ async def open_ports(
         vital=peer_listener.MONITORING,
     )
     metrics.watch(edge)
-    await extras.start_grpc(edge, routes, health_of(node).is_ready)
+    await extras.start_grpc(edge, routes, health_of(node).is_ready, apis.guard.verifier)
     _follow(reloads, edge, metrics)
     listeners = [await peer_listener.listen_for_nodes(each, settings, me) for each in edges]
     edges.append(edge)

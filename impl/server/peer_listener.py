@@ -21,6 +21,7 @@ from impl.cluster.handshake import TARGET
 from impl.config.settings import NodeSettings, Settings
 from impl.config.tls import peer_context
 from impl.doors import RealClock, RealNetwork
+from impl.request_scope import DocumentBudget
 
 MONITORING: Final = (HEALTH, LIVE, READY, METRICS)
 """Served on every port, even when there are too many clients."""
@@ -56,6 +57,7 @@ def edge_for_nodes(
         observer=observer,
         clock=RealClock(),
         limits=settings.limits.http,
+        documents=DocumentBudget(settings.limits.documents_bytes_max, settings.limits.request_s),
         before_bytes=before_bytes,
         upgrades={TARGET: links},
         request_id_prefix=request_id_prefix,

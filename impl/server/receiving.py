@@ -65,6 +65,7 @@ async def receive(
             observer=observer,
             clock=clock,
             limits=edge.limits,
+            documents=edge.documents,
             before_bytes=lambda: None,
             upgrades={},
             request_id_prefix=f"{request_ids}client-",

@@ -26,6 +26,7 @@ from impl.api.iceberg.catalog.files import Objects
 from impl.api.metrics import ProcessMetrics, metrics_route
 from impl.api.native import NativeApi
 from impl.api.ownership import OwnershipApi
+from impl.api.quotas import Quotas
 from impl.api.s3.api import S3Api
 from impl.api.writers import Writers
 from impl.background import BackgroundTask, every
@@ -36,6 +37,7 @@ from impl.keys.master import MasterKeys, configured
 from impl.keys.vault import Vault
 from impl.node.life.running import Running
 from impl.node.logged import LoggedNode
+from impl.request_scope import DocumentBudget
 from impl.server.administration import Administration
 from impl.server.block import BlockServer
 from impl.server.courier import RealCourier
@@ -44,6 +46,7 @@ from impl.server.lakehouse import Lakehouse
 from impl.server.process import NodeProcess
 from impl.server.reloading import Reloads
 from impl.server.upload_metrics import UploadMetrics
+from impl.workers.pool import WorkerPool
 
 
 @dataclass(frozen=True)
@@ -92,6 +95,10 @@ class Services:
 
     def __init__(self, node: Running, keys: KeyRing, process: NodeProcess, reloads: Reloads) -> None:
         settings, clock, random = reloads.settings, RealClock(), RealRandom()
+        limits = settings.limits
+        self.documents = DocumentBudget(limits.documents_bytes_max, limits.request_s)
+        self._workers = workers = WorkerPool(limits.workers_max, limits.worker_bytes_max, limits.worker_s)
+        quotas = Quotas(node.node, clock, settings.node(node.node.node_id).disks[0].path)
         cluster_keys = ClusterKeys(node.node, _master_keys(settings))
         vault = None if settings.encryption.vault is None else Vault(settings.encryption.vault)
         encryption = Encryption(node.node, cluster_keys, random, vault)
@@ -103,11 +110,19 @@ class Services:
         verifier = Verifier(keys, settings.s3.region, settings.s3.simple_keys, settings.s3.signature_v2, directory)
         iam = IamApi(node.node, verifier, settings.access.oidc_issuers)
         self.s3 = s3 = S3Api(
-            node.node, settings.s3, verifier, clock, iam=iam.handle, encryption=encryption, writers=writers
+            node.node,
+            settings.s3,
+            verifier,
+            clock,
+            iam=iam.handle,
+            encryption=encryption,
+            writers=writers,
+            quotas=quotas,
+            workers=workers,
         )
-        quotas = s3.buckets.quotas
         guard = Guard(node.node, verifier, clock, settings.native, settings.monitoring, s3.bucket_guard, quotas=quotas)
-        lakehouse = Lakehouse(Objects(writers, encryption, s3.bucket_guard, random), verifier, settings)
+        objects = Objects(writers, encryption, s3.bucket_guard, quotas, random)
+        lakehouse = Lakehouse(objects, verifier, settings, workers, self.documents)
         self.block = BlockServer(settings, node.node)
         self.extras = Extras(settings)
 
@@ -121,14 +136,14 @@ class Services:
             LogAdmin(node.node.log if isinstance(node.node, LoggedNode) else None, s3.buckets, rotation),
             lakehouse.admin,
         )
-        native = NativeApi(node.node, encryption, writers)
+        native = NativeApi(node.node, encryption, writers, quotas)
         self.apis = ClientApis(native, s3 if settings.s3.enabled else None, guard, admin_routes, lakehouse.routes)
 
         node.run(s3.jobs(RealCourier()))
         node.run(UploadMetrics(node, s3.upload_meter, clock))
         node.run(lakehouse)
         usage = ProcessMetrics(clock)
-        node.collectors += (rotation, self.block.service, verifier.stages, usage, self.extras.grpc_metrics)
+        node.collectors += (rotation, self.block.service, verifier.stages, usage, workers, self.extras.grpc_metrics)
         measuring = BackgroundTask("loop delay", usage.measure_delay, every(clock, 0), rests_first=False)
         self.tasks = (measuring, rotation.task, self.admin.task, *self.block.service.tasks)
 
@@ -138,6 +153,7 @@ class Services:
 
     async def close(self) -> None:
         """End all calls, and write out the remaining spans and audit events."""
+        self._workers.close()
         await self.extras.close()
         await self.admin.close()
 

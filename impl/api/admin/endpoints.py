@@ -22,6 +22,7 @@ import msgspec
 from impl.api import arguments
 from impl.api.http.exchange import Answer, Request, Right, json_answer, read_body
 from impl.errors import InvalidArgument
+from impl.request_scope import reserve_decoded
 
 PREFIX: Final = "/_admin/v1"
 BODY_BYTES_MAX: Final = 32 * 1024 * 1024
@@ -76,6 +77,8 @@ class Endpoint:
 
     async def _asked(self, request: Request) -> object:
         body = await read_body(request, BODY_BYTES_MAX if request.identity.root else BODY_BYTES_MAX // 32)
+        if not request.identity.root:
+            await reserve_decoded(body)
         query = arguments.query_arguments(request.query)
         if body and "X-Amz-Signature" in query:
             raise InvalidArgument(f"{self.name}: a presigned URL does not sign the body; put all fields in its query")

@@ -3,17 +3,29 @@
 import asyncio
 import socket
 import struct
-from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, Final
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
+from contextlib import asynccontextmanager, suppress
+from typing import Any, Final, NamedTuple
 
 import structlog
 from awscrt import checksums
 
+from impl.api.http.admission import Admission, network_of
+from impl.budget import Loan
+from impl.client import Client
 from impl.config.settings import Address
-from impl.errors import AmberioError, ConfigError
+from impl.errors import AmberioError, ConfigError, Overloaded
+from impl.request_scope import DocumentBudget
 
 CONNECTIONS_MAX: Final = 512
-"""Of each port."""
+"""Of each port, once they have logged in."""
+LOGINS_MAX: Final = 128
+LOGINS_PER_ADDRESS_MAX: Final = 32
+"""Connections that have not logged in to a volume, discovery included. Beyond either limit, the oldest is closed."""
+MEMORY_WAIT_S: Final = 60.0
+"""How long a request waits for memory before its connection is closed."""
+SMALL_BYTES: Final = 16 * 1024
+"""Requests up to this size do not count against the budget."""
 HANDSHAKE_S: Final = 30.0
 """How long a client may take to authenticate and to choose a volume."""
 READ_BUFFER_BYTES: Final = 512 * 1024
@@ -38,15 +50,64 @@ def digest(*pieces: bytes) -> bytes:
 
 
 class Connection:
-    """A client's connection, which belongs to the current task. `requests` are those in progress, by their tags."""
+    """A client's connection, which belongs to the current task. `requests` are those in progress, by their tags.
 
-    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    `logged_in` must be called once the client has a volume. It raises Overloaded if the port has too many such clients.
+    """
+
+    def __init__(
+        self,
+        reader: asyncio.StreamReader,
+        writer: asyncio.StreamWriter,
+        budget: DocumentBudget,
+        logged_in: Callable[[], None],
+    ) -> None:
+        self.logged_in = logged_in
         self.reader = reader
         self.writer = writer
         self.receive = reader.readexactly
         self.local = Address(*writer.get_extra_info("sockname")[:2])
         self.requests: dict[int, asyncio.Task[None]] = {}
         self._task = asyncio.current_task()
+        self._budget = budget
+        self._client = Client(account=network_of(_source_ip(writer)))
+        self._loans: dict[Loan, float] = {}
+        self._draining: set[asyncio.Task[None]] = set()
+
+    @asynccontextmanager
+    async def reserved(self, size_bytes: int) -> AsyncIterator[None]:
+        """Hold memory of the volumes' budget for a request's data, until its reply has been sent. Raises Overloaded.
+
+        All hosts at one address have one share. A host that keeps memory for long while others wait is disconnected.
+        """
+        loan: Loan = Loan(self._budget, self._client, lambda: self._recall(loan))
+        if size_bytes > SMALL_BYTES:
+            await loan.take(size_bytes, self._budget.wait_s)
+        self._loans[loan] = asyncio.get_running_loop().time()
+        try:
+            yield
+        finally:
+            if loan.size_bytes and self.writer.transport.get_write_buffer_size():
+                self._draining.add(task := asyncio.create_task(self._release_once_sent(loan)))
+                task.add_done_callback(self._draining.discard)
+            else:
+                self._release(loan)
+
+    async def _release_once_sent(self, loan: Loan) -> None:
+        with suppress(OSError):
+            await self.writer.drain()
+        self._release(loan)
+
+    def _release(self, loan: Loan) -> None:
+        del self._loans[loan]
+        if loan.size_bytes:
+            loan.give_back()
+
+    def _recall(self, loan: Loan) -> bool:
+        now_s = asyncio.get_running_loop().time()
+        if is_overdue := now_s - self._loans.get(loan, now_s) > HANDSHAKE_S:
+            self.writer.transport.abort()
+        return is_overdue
 
     def send(self, *pieces: bytes) -> None:
         """Queue bytes, which stay together. Await `writer.drain` before taking the next request."""
@@ -82,11 +143,25 @@ class Connection:
             self._task.cancel()
 
 
+class _Login(NamedTuple):
+    """A connection as `Admission` sees it: until it has logged in, it counts as idle."""
+
+    source_ip: str
+    idle_since_s: float
+    writer: asyncio.StreamWriter
+
+    def abort(self) -> None:
+        self.writer.transport.abort()
+
+
 class Port:
     """Accepts connections, and has `serve` handle each until it returns or raises."""
 
-    def __init__(self, serve: Callable[[Connection], Awaitable[None]]) -> None:
+    def __init__(self, serve: Callable[[Connection], Awaitable[None]], budget: DocumentBudget) -> None:
         self._serve = serve
+        self._budget = budget
+        self._logins = Admission[_Login](LOGINS_MAX, LOGINS_PER_ADDRESS_MAX)
+        self._sessions: set[_Login] = set()
         self._tasks: set[asyncio.Task[None]] = set()
         self._server: asyncio.Server | None = None
 
@@ -107,24 +182,35 @@ class Port:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        if len(self._tasks) >= CONNECTIONS_MAX:
-            writer.close()
-            return
         task = asyncio.create_task(self._run(reader, writer))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
     async def _run(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        connection = Connection(reader, writer)
+        self._logins.admit(login := _Login(_source_ip(writer), asyncio.get_running_loop().time(), writer))
+        connection = Connection(reader, writer, self._budget, lambda: self._logged_in(login))
         try:
             _keep_alive(writer.get_extra_info("socket"))
             await self._serve(connection)
         except Exception as error:
             _report(error)
         finally:
+            linger_s = HANDSHAKE_S if login in self._sessions else 0.1
+            self._logins.leave(login)
+            self._sessions.discard(login)
             connection.abort()
             writer.close()
-            asyncio.get_running_loop().call_later(HANDSHAKE_S, writer.transport.abort)  # if it never takes the rest
+            asyncio.get_running_loop().call_later(linger_s, writer.transport.abort)  # if it never takes the rest
+
+    def _logged_in(self, login: _Login) -> None:
+        if len(self._sessions) >= CONNECTIONS_MAX:
+            raise Overloaded(f"this port has {CONNECTIONS_MAX} sessions already")
+        self._logins.leave(login)
+        self._sessions.add(login)
+
+
+def _source_ip(writer: asyncio.StreamWriter) -> str:
+    return str((writer.get_extra_info("peername") or ("",))[0])
 
 
 def _keep_alive(connected: socket.socket) -> None:

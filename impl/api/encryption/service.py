@@ -91,13 +91,15 @@ class Encryption:
         return replace(envelope, wrapped_key=wrapped, layout=runs_of(segments)).attributes
 
     async def store_in(
-        self, bucket: Bucket | None, path: str, body: BodySource, inline_bytes_max: int
+        self, bucket: Bucket | None, path: str, body: BodySource, inline_bytes_max: int, source: Method | None = None
     ) -> tuple[Stored, Attributes]:
         """Store a body as the bucket's default asks, for APIs other than S3; with the attributes that its head needs.
 
-        An encrypted body has the MD5 of its plaintext as ETag, since retries are recognised by their ETag.
+        An encrypted body has the MD5 of its plaintext as ETag, since retries are recognised by their ETag. `source`
+        is the encryption of the data that the body was derived from; it applies unless the default is stronger.
         """
-        if (method := default_of(bucket)) is None:
+        method = source if source is not None and source.mode == "aws:kms" else default_of(bucket) or source
+        if method is None:
             return await self._node.store(path, body, inline_bytes_max), ()
         key, hashed = await self.new_key(method), _Hashed(body)
         stored = await self.store(path, hashed, key, inline_bytes_max)

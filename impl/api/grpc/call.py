@@ -10,12 +10,13 @@ from google.protobuf.message import DecodeError
 from google.protobuf.message_factory import GetMessageClass
 
 from impl.api.grpc.relay import Relay
-from impl.api.grpc.schema import Message
+from impl.api.grpc.schema import Message, size_beside_data
 from impl.api.http.admission import network_of
 from impl.api.http.edge import Edge
 from impl.api.http.in_progress import InProgress
 from impl.client import Client
 from impl.errors import BodyCutShort, InvalidArgument, Overloaded, RequestTimeout
+from impl.request_scope import RequestScope
 
 _REPORTED: Final = ("x-amz-", "x-amberio-", "retry-after")
 USER_METADATA: Final = "x-amz-meta-"
@@ -27,7 +28,11 @@ class Call:
     It holds one of `places` from `enter` to `leave`, and is the `Connection` that they know.
     """
 
-    def __init__(self, context: Any, method: Any, relay: Relay, edge: Edge, places: "InProgress[Call]") -> None:
+    def __init__(
+        self, context: Any, method: Any, relay: Relay, edge: Edge, places: "InProgress[Call]", message_bytes_max: int
+    ) -> None:
+        self.scope = RequestScope(edge.documents, self)
+        self._message_bytes_max = message_bytes_max
         self.name: str = method.name
         self.relay = relay
         self.client = Client(network_of(relay.source_ip))
@@ -62,6 +67,7 @@ class Call:
 
     def leave(self) -> None:
         """Give the place back, if that has not happened yet."""
+        self.scope.close()
         if self._has_place:
             self._has_place = False
             self.relay.count_calls(-1)
@@ -88,12 +94,22 @@ class Call:
         return message
 
     async def receive(self) -> Message | None:
-        """The next message; None after the last. Raises InvalidArgument, RequestTimeout, Overloaded, BodyCutShort."""
+        """The next message; None after the last. Raises InvalidArgument, RequestTimeout, Overloaded, BodyCutShort.
+
+        The previous one no longer counts against the budget, so it must have been dropped.
+        """
+        self.scope.keep_only(0)
+        await self.scope.reserve("message", self._message_bytes_max)  # grpcio tells the size only at the end
         async with self._waiting(self._edge.limits.body_stall_s):
             encoded = await self._context.read()
+        if not self.scope.keep_only(0 if encoded is grpc.aio.EOF else 2 * len(encoded)):  # the message, and its data
+            raise Overloaded("too many large messages at once at this node; try again")
         if encoded is grpc.aio.EOF:
             return None
         try:
+            bytes_max = self._edge.limits.header_bytes_max
+            if len(encoded) > bytes_max and size_beside_data(self._method.input_type, encoded) > bytes_max:
+                raise InvalidArgument(f"the fields beside data have more than {bytes_max} bytes")
             return GetMessageClass(self._method.input_type).FromString(encoded)
         except DecodeError:
             raise InvalidArgument(f"the message is not a {self._method.input_type.full_name}") from None

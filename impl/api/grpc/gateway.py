@@ -120,7 +120,7 @@ class Gateway:
         headers = {**_forwarded(call), **wanted.headers, "content-length": str(size_bytes)}
         encoded = {name.encode(): header_text(value).encode("latin-1") for name, value in headers.items()}
         query = urlencode({name: value for name, value in wanted.arguments.items() if value}, quote_via=quote)
-        if len(query) + sum(map(len, encoded.values())) > self._edge.limits.header_bytes_max:
+        if len(query) + sum(map(len, (*encoded, *encoded.values()))) > self._edge.limits.header_bytes_max:
             raise InvalidArgument(f"the fields beside data have more than {self._edge.limits.header_bytes_max} bytes")
         request = Request(wanted.method, path, query, encoded, call.request_id)
         request.body, request.source_ip, request.is_tls = wanted.body, call.relay.source_ip, call.relay.is_tls
@@ -138,7 +138,7 @@ class StreamedBody(BodyStream):
     def __init__(self, call: Call, first: bytes, size_bytes: int) -> None:
         super().__init__(size_bytes, size_bytes, on_full=lambda _: None)
         self._call = call
-        self._first = first
+        self._rest = memoryview(first)
         self._missing_bytes = size_bytes
 
     async def read(self) -> bytes:
@@ -157,11 +157,12 @@ class StreamedBody(BodyStream):
         return await super().read()
 
     async def _receive(self) -> bytes:
-        piece, self._first = self._first, b""
-        while not piece and (message := await self._call.receive()) is not None:
+        """A copy of the next piece, so that no reader keeps a whole message while the next one is awaited."""
+        while not self._rest and (message := await self._call.receive()) is not None:
             if any(field.name != "data" for field, _ in message.ListFields()):
                 raise InvalidArgument("only the first message may have fields other than data; nothing was written")
-            piece = message.data
+            self._rest = memoryview(message.data)
+        piece, self._rest = bytes(self._rest[:PIECE_BYTES_MAX]), self._rest[PIECE_BYTES_MAX:] or memoryview(b"")
         return piece
 
 

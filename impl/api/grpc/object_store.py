@@ -18,6 +18,7 @@ from impl.api.grpc.statuses import Refused
 from impl.api.http.render import HEADER_NAME
 from impl.api.s3 import versions
 from impl.errors import InvalidArgument, TooLarge
+from impl.request_scope import reserve
 
 Method = Callable[[Call], Awaitable[None]]
 Fields = dict[str, Any]
@@ -25,6 +26,10 @@ Fields = dict[str, Any]
 
 PAGE_MAX: Final = 1000
 HEADS_AT_ONCE: Final = 16
+RESPONSE_COPIES: Final = 4
+"""While a message is sent, its data exists as bytes, as a field, encoded, and in grpcio."""
+METADATA_BYTES: Final = 2048
+"""The most user metadata that an object has."""
 _WRITE_ID: Final = re.compile(r"[ -~]{1,100}")
 
 
@@ -76,7 +81,10 @@ class ObjectStore:
         message = await call.request()
         if not message.HasField("size"):
             raise InvalidArgument("the first message has no size; set it to the bytes of the whole object")
-        await self._write(call, message, StreamedBody(call, message.data, message.size))
+        body = StreamedBody(call, message.data, message.size)
+        message.ClearField("data")
+        message = message.FromString(message.SerializeToString())  # protobuf frees a field only with its message
+        await self._write(call, message, body)
 
     async def _write(self, call: Call, message: Message, body: bytes | StreamedBody) -> None:
         user = _user_headers(message.metadata)
@@ -99,6 +107,7 @@ class ObjectStore:
             if reply.length > self._message_bytes_max:
                 raise TooLarge(f"{reply.length} bytes do not fit in one message; use GetObjectStream, or read a range")
             call.report(reply.headers)
+            await reserve("response", RESPONSE_COPIES * reply.length)
             await call.reply(data=await reply.read(), **_description(reply))
 
     async def _get_stream(self, call: Call) -> None:
@@ -124,6 +133,9 @@ class ObjectStore:
         async with self._s3.open(call, _listing(message)) as reply:
             page = fromstring(await reply.read())
         objects = [_listed(entry) for entry in page.iterfind("{*}Contents")]
+        await reserve(
+            "response", RESPONSE_COPIES * (reply.length + len(objects) * METADATA_BYTES * (not message.brief))
+        )
         for start in range(0, 0 if message.brief else len(objects), HEADS_AT_ONCE):
             batch = objects[start : start + HEADS_AT_ONCE]
             await asyncio.gather(*(self._add_metadata(call, message.bucket, listed) for listed in batch))

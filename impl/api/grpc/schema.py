@@ -7,6 +7,7 @@ from tempfile import TemporaryDirectory
 from typing import Any, Final, TypeAlias
 
 from google.protobuf import descriptor_pb2, descriptor_pool, timestamp_pb2  # noqa: F401 - registers the import
+from google.protobuf.message_factory import GetMessageClass
 from grpc_tools import protoc
 
 from impl.errors import InternalError
@@ -30,3 +31,20 @@ def object_store() -> Any:
     pool = descriptor_pool.Default()
     pool.AddSerializedFile(file.SerializeToString())
     return pool.FindServiceByName(SERVICE)
+
+
+def size_beside_data(kind: Any, encoded: bytes) -> int:
+    """The bytes of a message of this type, other than its field `data`. Raises DecodeError.
+
+    Those fields are not decoded, which for a map would take many times their size.
+    """
+    field = kind.fields_by_name.get("data")
+    return len(encoded) - (0 if field is None else len(_only_data(field.number).FromString(encoded).data))
+
+
+@cache
+def _only_data(number: int) -> Any:
+    file = descriptor_pb2.FileDescriptorProto(name="data.proto")
+    file.message_type.add(name="Data").field.add(name="data", number=number, type="TYPE_BYTES")
+    pool = descriptor_pool.DescriptorPool()
+    return GetMessageClass(pool.AddSerializedFile(file.SerializeToString()).message_types_by_name["Data"])

@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any, Final
 
@@ -20,24 +20,38 @@ from impl.api.http.edge import Edge
 from impl.api.http.in_progress import InProgress
 from impl.api.http.routes import Route
 from impl.api.s3.wire.error_answers import answer
-from impl.client import CLIENT
+from impl.client import CLIENT, is_account
 from impl.config.settings import GrpcSettings
 from impl.errors import AmberioError
+from impl.request_scope import SCOPE
 
 STANDARD_CALLS_MAX: Final = 32
 """Health checks and reflection have places of their own, so that a busy node still answers them."""
 STREAMS_PER_CONNECTION_MAX: Final = 100
+READ_AHEAD_BYTES: Final = 256 * 1024
 DETAILS_CHARACTERS_MAX: Final = 500
 
 log = structlog.get_logger(__name__)
 
 
 class GrpcServer:
-    """The gRPC API of one node, on the HTTP/2 connections of `edge`."""
+    """The gRPC API of one node, on the HTTP/2 connections of `edge`.
+
+    `account_of` takes the metadata of a call, and returns the account that they prove, or "". A call is authenticated
+    before its message is read, so that the message counts against that account's share.
+    """
 
     def __init__(
-        self, settings: GrpcSettings, edge: Edge, s3: Route, is_ready: Callable[[], bool], metrics: GrpcMetrics
+        self,
+        settings: GrpcSettings,
+        edge: Edge,
+        s3: Route,
+        is_ready: Callable[[], bool],
+        metrics: GrpcMetrics,
+        account_of: Callable[[Mapping[str, str]], Awaitable[str]],
     ) -> None:
+        self._account_of = account_of
+        self._message_bytes_max = settings.message_bytes_max
         self._edge = edge
         self._metrics = metrics
         self._running: set[asyncio.Task[tuple[grpc.StatusCode, str]]] = set()
@@ -82,7 +96,7 @@ class GrpcServer:
         if relay is None:
             await context.abort(grpc.StatusCode.UNAVAILABLE, "this port is internal; connect to the node's address")
             return
-        call = Call(context, descriptor, relay, self._edge, places)
+        call = Call(context, descriptor, relay, self._edge, places, self._message_bytes_max)
         # grpcio cancels this task when the client gives up. As with HTTP, that must not interrupt an operation of
         # several steps, such as a write that has yet to check that its bucket still exists.
         task = asyncio.create_task(self._run(method, call))
@@ -103,8 +117,10 @@ class GrpcServer:
         began_s = self._edge.clock.monotonic_s()
         code, details = grpc.StatusCode.OK, ""
         CLIENT.set(call.client)
+        SCOPE.set(call.scope)
         try:
             call.enter()
+            is_account(await self._account_of(call.metadata))
             await method(call)
         except Exception as error:
             refused = _refusal(call, error)
@@ -137,6 +153,8 @@ def _options(settings: GrpcSettings, edge: Edge) -> dict[str, int]:
         "grpc.max_concurrent_streams": STREAMS_PER_CONNECTION_MAX,
         "grpc.max_connection_idle_ms": _milliseconds(edge.limits.idle_s),
         "grpc.server_handshake_timeout_ms": _milliseconds(edge.limits.header_s),
+        "grpc.http2.bdp_probe": 0,  # or grpcio would buffer megabytes for each call that waits for memory
+        "grpc.http2.lookahead_bytes": READ_AHEAD_BYTES,
         "grpc.so_reuseport": 0,  # or two nodes on one machine might get the same port
     }
 

@@ -1,5 +1,6 @@
 """gRPC's standard services, for load balancers and tools: health checking, and server reflection."""
 
+from collections import Counter
 from collections.abc import AsyncIterator, Callable
 from typing import Final
 
@@ -9,13 +10,15 @@ from grpc_reflection.v1alpha import reflection, reflection_pb2
 from impl.api.grpc.call import Call
 from impl.api.grpc.schema import SERVICE, Message
 from impl.api.http.edge import Clock
-from impl.errors import NeverWritten
+from impl.errors import NeverWritten, Overloaded
 
 HEALTH: Final = health_pb2.DESCRIPTOR.services_by_name["Health"]
 REFLECTION: Final = reflection_pb2.DESCRIPTOR.services_by_name["ServerReflection"]
 REFLECTION_V1: Final = "grpc.reflection.v1.ServerReflection"
 """The library has only v1alpha, whose messages are the same."""
 WATCH_EVERY_S: Final = 0.5
+WATCHES_MAX: Final = 1024
+WATCHES_PER_ADDRESS_MAX: Final = 128
 
 
 class Health:
@@ -25,6 +28,7 @@ class Health:
         self.is_stopping = False
         self._is_ready = is_ready
         self._clock = clock
+        self._watches = Counter[str]()
 
     async def check(self, call: Call) -> None:
         """The present status; NOT_FOUND for an unknown service."""
@@ -36,6 +40,16 @@ class Health:
         """The present status, and then each change, until the node stops."""
         is_known = await _is_about_us(call)
         call.leave()  # it lasts as long as its connection, and needs no more memory
+        address = call.client.address
+        if self._watches[address] >= WATCHES_PER_ADDRESS_MAX or self._watches.total() >= WATCHES_MAX:
+            raise Overloaded("too many calls of Watch at this node; use Check")
+        self._watches[address] += 1
+        try:
+            await self._report_changes(call, is_known)
+        finally:
+            self._watches -= Counter((address,))
+
+    async def _report_changes(self, call: Call, is_known: bool) -> None:
         sent = ""
         while not call.is_cancelled:
             status = self._status() if is_known else "SERVICE_UNKNOWN"

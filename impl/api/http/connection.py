@@ -15,12 +15,13 @@ import structlog
 from impl.api.http.admission import network_of
 from impl.api.http.body import BodyStream
 from impl.api.http.edge import Edge
-from impl.api.http.exchange import UNKNOWN_LENGTH, BodyPieces, Operation, Request, answer_to, tls_version_of
+from impl.api.http.exchange import UNKNOWN_LENGTH, Answer, BodyPieces, Operation, Request, answer_to, tls_version_of
 from impl.api.http.pace import Pace
 from impl.api.http.parse import RequestReader
 from impl.api.http.render import head_bytes
 from impl.client import CLIENT, Client
-from impl.errors import AmberioError, MalformedRequest, Overloaded, RequestTimeout
+from impl.errors import AmberioError, MalformedRequest, OutcomeUnknown, Overloaded, RequestTimeout
+from impl.request_scope import FREE_BYTES, SCOPE, RequestScope
 
 PIPELINE_MAX: Final = 32
 PIPELINE_BYTES_MAX: Final = 128 * 1024
@@ -49,6 +50,7 @@ class Connection(asyncio.Protocol):
         self._ahead_bytes = 0  # parsed since the queue was last empty
         self._current: Request | None = None
         self._task: asyncio.Task[None] | None = None
+        self._scope = RequestScope(edge.documents, None)
         self._started_s = 0.0
         self._status = 0
         self._sent_bytes = 0
@@ -138,6 +140,11 @@ class Connection(asyncio.Protocol):
     def waiting_since_s(self) -> float | None:
         """Since when the current request waits for its client to read or send more; None if it does not."""
         return self._progress_s if self._writing_paused or self._awaited_body is not None else None
+
+    @property
+    def is_cancelled(self) -> bool:
+        """Has the client closed its end? A half-close cannot be told from that without writing."""
+        return self._lost or self._eof
 
     @property
     def _awaited_body(self) -> BodyStream | None:
@@ -288,7 +295,9 @@ class Connection(asyncio.Protocol):
             self.send_head(request, answer.status, answer.headers, answer.length, answer.body)
             self.finish(request, "refused")
             return
-        CLIENT.set(self.client)
+        CLIENT.set(self.client if request.source_ip == self.source_ip else Client(network_of(request.source_ip)))
+        self._scope = RequestScope(edge.documents, self)
+        SCOPE.set(self._scope)
         operation = edge.hot(request)
         if operation is None:
             edge.tornado.start(self, request)
@@ -304,7 +313,7 @@ class Connection(asyncio.Protocol):
 
     async def _serve(self, request: Request, operation: Operation) -> None:
         """Serve a request directly, without a Tornado handler."""
-        answer = await answer_to(request, operation)
+        answer = self.within_budget(request, await answer_to(request, operation))
         if self._edge.gathers and isinstance(answer.body, bytes):
             await asyncio.sleep(0)
         self._task = None
@@ -316,6 +325,15 @@ class Connection(asyncio.Protocol):
         self.finish(request, operation.name)
 
     # -- answering: used by the direct path and by the Tornado seam
+
+    def within_budget(self, request: Request, answer: Answer) -> Answer:
+        """The answer to send. A large document counts until the client has read it, or is replaced by an error."""
+        if not isinstance(answer.body, bytes) or len(answer.body) <= FREE_BYTES or request.method == "HEAD":
+            return answer
+        if self._scope.keep_only(len(answer.body)):
+            return Answer(answer.status, answer.headers, _in_pieces(answer.body), answer.length)
+        error = Overloaded if request.method == "GET" else OutcomeUnknown
+        return self._edge.refusal(request, error("this client has too many unread responses; read those first"))
 
     def send_head(
         self, request: Request, status: int, headers: Iterable[tuple[str, str]], length: int | None, body: bytes
@@ -368,11 +386,13 @@ class Connection(asyncio.Protocol):
         """The answer is complete: record it, then start the next request or close the connection."""
         edge = self._edge
         edge.requests.end(self)
+        self._scope.close()
         self._idle_since_s = edge.clock.monotonic_s()
         latency_s = self._idle_since_s - self._started_s
         edge.observer.answered(request, request.operation or operation, self._status, latency_s, self._sent_bytes)
         if isinstance(request.body, BodyStream):
             request.body.close()
+        request.body = b""  # the request may be part of a reference cycle
         self._current = self._task = None
         self._progress_s = edge.now_s
         if self._lost:
@@ -469,3 +489,9 @@ class Connection(asyncio.Protocol):
         """The node is stopping: close now if idle, otherwise after the pending answers."""
         if self._current is None and not self._queue and not self._reader.in_head and not self._reader.in_body:
             self._transport.close()
+
+
+async def _in_pieces(document: bytes) -> BodyPieces:
+    """Copies, not views: a view in the transport's buffer would keep the whole document in memory."""
+    for start in range(0, len(document), FREE_BYTES):
+        yield document[start : start + FREE_BYTES]

@@ -14,6 +14,7 @@ from impl.api.http.in_progress import InProgress
 from impl.api.http.limits import HttpLimits
 from impl.api.http.proxies import TrustedProxies
 from impl.errors import AmberioError
+from impl.request_scope import DocumentBudget
 
 if TYPE_CHECKING:
     import asyncio
@@ -82,6 +83,7 @@ class Edge:
         observer: Observer,
         clock: Clock,
         limits: HttpLimits,
+        documents: DocumentBudget,
         before_bytes: Callable[[], None],
         upgrades: Mapping[str, Upgrade],
         request_id_prefix: str,
@@ -93,6 +95,7 @@ class Edge:
     ) -> None:
         self.gathers = gathers
         self.hot = hot
+        self.documents = documents
         self.proxies = proxies
         self.tornado = tornado
         self.observer = observer

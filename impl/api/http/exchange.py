@@ -19,6 +19,7 @@ from impl.api.node_face import Written
 from impl.client import CLIENT_REQUEST, ClientRequest, is_account
 from impl.errors import AmberioError, InternalError, MethodNotAllowed, TooLarge
 from impl.host.printable import printable, printable_json
+from impl.request_scope import reserve
 
 HeaderPairs = tuple[tuple[str, str], ...]
 BodyPieces = AsyncIterator[bytes | memoryview]
@@ -242,10 +243,14 @@ async def answer_to(request: Request, operation: Operation) -> Answer:
 
 
 async def read_body(request: Request, limit_bytes: int) -> bytes:
-    """The whole of a small body. Raises TooLarge above the limit, before reading if the length was announced."""
+    """A whole body, read under the node's budget for documents. Authenticate and authorize first, if possible.
+
+    Raises TooLarge above the limit, before reading if the length was announced; and Overloaded.
+    """
     body = request.body
     if isinstance(body, bytes):
         return body
     if body.size_bytes is not None and body.size_bytes > limit_bytes:
         raise TooLarge(f"the body has {body.size_bytes} bytes; at most {limit_bytes} are allowed here")
+    await reserve("body", limit_bytes if body.size_bytes is None else body.size_bytes)
     return await body.read_all(limit_bytes)

@@ -39,6 +39,8 @@ BLANK_BYTES_MAX: Final = 1024
 """Blank lines between two requests, which a server should skip (RFC 9112 section 2.2)."""
 SMALL_PIECES_MAX: Final = 64
 """The pieces of a small body are joined beyond this number, as each costs 40 bytes of memory on top of its own."""
+HEADERS_MAX: Final = 1000
+"""Headers of one request: the shortest take twenty times their size in memory."""
 HOST: Final = re.compile(rb"[A-Za-z0-9\-._~%!$&'()*+;=:\[\]]*")
 
 
@@ -160,7 +162,7 @@ class RequestReader:
         if not self._in_head:
             return  # a trailer
         self._head_bytes += len(name) + len(value) + 4
-        if self._head_bytes > self._edge.limits.header_bytes_max:
+        if self._head_bytes > self._edge.limits.header_bytes_max or len(self._headers) >= HEADERS_MAX:
             self._head_too_long()
             return
         name = name.lower()
@@ -264,4 +266,6 @@ class RequestReader:
     def _head_too_long(self) -> None:
         if self.refusal is None:
             limit = self._edge.limits.header_bytes_max
-            self.refusal = HeaderTooLarge(f"the headers have more than {limit} bytes; send fewer or shorter ones")
+            self.refusal = HeaderTooLarge(
+                f"the headers have more than {limit} bytes, or {HEADERS_MAX} names; send fewer or shorter ones"
+            )

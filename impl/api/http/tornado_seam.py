@@ -49,6 +49,11 @@ class Exchange(httputil.HTTPConnection):
         self._connection.send_body(chunk)
         return self._writable()
 
+    async def answer(self, operation: Operation) -> Answer:
+        """Run the operation, and return the answer to send."""
+        self.operation = operation.name
+        return self._connection.within_budget(self.request, await answer_to(self.request, operation))
+
     async def write_pieces(self, answer: Answer) -> None:
         """Stream the body of an answer whose head has been sent."""
         assert not isinstance(answer.body, bytes)
@@ -91,8 +96,7 @@ class OperationHandler(web.RequestHandler):
         if operation is None:
             answer = _no_operation(request, self._operations)
         else:
-            exchange.operation = operation.name
-            answer = await answer_to(request, operation)
+            answer = await exchange.answer(operation)
         self.set_status(answer.status)
         for name, value in answer.headers:
             self.add_header(name, value)

@@ -1,5 +1,6 @@
 """The Iceberg REST catalog: finds the operation and the warehouse of a request. A URL's prefix is a bucket's name."""
 
+from contextlib import suppress
 from inspect import isfunction
 from typing import Final
 from urllib.parse import unquote
@@ -9,18 +10,23 @@ from impl.access.authorizer import check_owner
 from impl.api import arguments
 from impl.api.guard import owners_expected
 from impl.api.http.exchange import Answer, Request, json_answer, read_body
-from impl.api.iceberg.authentication import Authentication
+from impl.api.iceberg.authentication import Authentication, signs_body
 from impl.api.iceberg.catalog.files import SCHEME
+from impl.api.iceberg.catalog.policies import S3_ACTION
 from impl.api.iceberg.catalog.store import KEY_LIFETIME_MS
 from impl.api.iceberg.catalog.warehouse import Catalog
-from impl.api.iceberg.errors import error_answer
+from impl.api.iceberg.errors import NoSuchFile, error_answer
 from impl.api.iceberg.operations import commits, governance, loading, maintenance, members, namespaces
 from impl.api.iceberg.operations.call import Call, Row, matched
 from impl.api.write_wishes import OWNER_EXPECTED
 from impl.errors import AmberioError, NoSuchRoute
+from impl.request_scope import reserve_decoded
 
 DEFAULT_WAREHOUSE: Final = "warehouse"
 BODY_BYTES_MAX: Final = 4 * 1024 * 1024
+SMALL_BODY_BYTES_MAX: Final = 64 * 1024
+"""For clients without a key, and for methods that need no body."""
+RETRIES_MAX: Final = 3
 
 
 def _rows_of(*modules: object) -> tuple[Row, ...]:
@@ -51,17 +57,38 @@ class IcebergApi:
             return error_answer(error)
 
     async def _answer(self, request: Request, path: list[str]) -> Answer:
-        content = await read_body(request, BODY_BYTES_MAX)
         if (request.method, path) == ("POST", ["oauth", "tokens"]):
             request.operation = "iceberg_get_token"
-            return await self._authentication.issue_token(request, content)
+            return await self._authentication.issue_token(request, await read_body(request, SMALL_BODY_BYTES_MAX))
         row, name, segments = _route(request, path)
         request.operation = f"iceberg_{row.handle.__name__}"
-        properties = await self._authentication.verify(request, content)
+        if not isinstance(request.body, bytes):
+            bytes_max = BODY_BYTES_MAX if signs_body(request) else await self._admit_body(request, name, segments)
+            request.body = await read_body(request, bytes_max)
+        call = await self._call(request, name, segments)  # after the body: the client may have lost its rights by now
+        await reserve_decoded(call.content)
+        for _ in range(RETRIES_MAX):
+            with suppress(NoSuchFile):  # later commits may have deleted the metadata file that was current
+                return await row.handle(call)
+        return await row.handle(call)
+
+    async def _admit_body(self, request: Request, name: str, segments: dict[str, str]) -> int:
+        """Check what can be checked before the body is read, and return its limit. Only it may name the action."""
+        call = await self._call(request, name, segments)
+        request.admit = None  # the rate limits have counted the request
+        if "table" in segments or "view" in segments:
+            resource = await call.resource()
+            if not any(map(resource.decide, S3_ACTION)):
+                resource.require(f"Update{resource.kind.title()}")
+        is_known = self._catalog.is_open or not request.identity.anonymous
+        return BODY_BYTES_MAX if is_known and request.method in ("POST", "PUT") else SMALL_BODY_BYTES_MAX
+
+    async def _call(self, request: Request, name: str, segments: dict[str, str]) -> Call:
+        properties = await self._authentication.verify(request)
         warehouse = await self._catalog.open(name, request.identity, properties)
         for expected in owners_expected(request):
             check_owner(OWNER_EXPECTED.decode(), expected, warehouse.bucket.owner)
-        return await row.handle(Call(request, content, warehouse, segments))
+        return Call(request, request.body if isinstance(request.body, bytes) else b"", warehouse, segments)
 
 
 async def get_config(call: Call) -> Answer:

@@ -33,11 +33,11 @@ class Authentication:
         self._directory = catalog.directory
         self._verifier = verifier
 
-    async def verify(self, request: Request, content: bytes) -> RequestProperties:
+    async def verify(self, request: Request) -> RequestProperties:
         """Set the request's identity, and return what policies may know of it. Raises NotAuthorized, RateLimited."""
         now_s = self._catalog.clock.now_ms() // 1000
         try:
-            verified = await self._sender(request, content, now_s)
+            verified = await self._sender(request, now_s)
         except (S3Error, BadSeal) as error:
             if not self._catalog.is_open:
                 raise NotAuthorized(f"the credentials are not valid: {error}") from None
@@ -47,7 +47,7 @@ class Authentication:
 
     async def issue_token(self, request: Request, content: bytes) -> Answer:
         """The token endpoint. Java's client renews a token by an exchange; that, too, needs the secret."""
-        form = dict(parse_qsl(content[:16_384].decode("latin-1")))
+        form = dict(parse_qsl(content.decode("latin-1")))
         if form.get("grant_type") not in ("client_credentials", "urn:ietf:params:oauth:grant-type:token-exchange"):
             return json_answer(400, {"error": "unsupported_grant_type", "error_description": "use client_credentials"})
         try:
@@ -63,17 +63,24 @@ class Authentication:
             200, token | {"issued_token_type": "urn:ietf:params:oauth:token-type:access_token"}, (NO_STORE,)
         )
 
-    async def _sender(self, request: Request, content: bytes, now_s: int) -> Verified:
+    async def _sender(self, request: Request, now_s: int) -> Verified:
         scheme, _, proof = (request.header(b"authorization") or "").partition(" ")
         sent = request.method, request.path, request.query, request.headers
         if scheme.lower() == "bearer" and proof.startswith(f"{_MARK}amk"):
             key_id, token = self._directory.keys.open(proof.removeprefix(_MARK), _PURPOSE).decode().split()
             return Verified((await self._directory.credential(key_id, token)).identity, AuthKind.BEARER, _UNSIGNED)
-        if "/aws4_request" in proof and "/s3/aws4_request" not in proof:
-            return await self._verifier.verify_rest(*sent, content, now_s)
-        verified, request.body = await self._verifier.verify(*sent, now_s), content
+        if signs_body(request):
+            assert isinstance(request.body, bytes)
+            return await self._verifier.verify_rest(*sent, request.body, now_s)
+        verified = await self._verifier.verify(*sent, now_s)
         check_body(request, verified.payload)
         return verified
+
+
+def signs_body(request: Request) -> bool:
+    """Can the signature be verified only once the body has been read? Unlike S3's, it does not declare the digest."""
+    proof = request.header(b"authorization") or ""
+    return "/aws4_request" in proof and "/s3/aws4_request" not in proof
 
 
 def _client_of(request: Request, form: dict[str, str]) -> tuple[str, str]:

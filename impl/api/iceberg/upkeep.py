@@ -14,9 +14,11 @@ from impl.api.iceberg.catalog.store import RECORDS, START, Transaction
 from impl.api.iceberg.catalog.warehouse import Catalog, Warehouse
 from impl.api.iceberg.errors import NoSuchWarehouse
 from impl.api.walking import is_ours, walk
+from impl.client import is_account
 from impl.errors import AmberioError
 from impl.model import Head, attribute
 from impl.protocol.change import Condition
+from impl.request_scope import DocumentBudget, request_scope
 
 EVERY_S: Final = 300.0
 STAGED_MS: Final = 7 * 86_400_000
@@ -24,12 +26,14 @@ STAGED_MS: Final = 7 * 86_400_000
 log = structlog.get_logger(__name__)
 
 
-async def look(catalog: Catalog) -> None:
+async def look(catalog: Catalog, documents: DocumentBudget) -> None:
     """One pass over the registers that fall to this node. A table that fails does not hold up the others."""
     async for path, head in walk(catalog.node, START):
         if is_ours(catalog.node, path):
+            is_account("")
             try:
-                await (catalog.store.tidy(path, head) if path.startswith(RECORDS) else _visit(catalog, path, head))
+                with request_scope(documents):
+                    await (catalog.store.tidy(path, head) if path.startswith(RECORDS) else _visit(catalog, path, head))
             except Exception as error:
                 catalog.metrics.maintenance["failures"] += 1
                 log.warning(
@@ -73,6 +77,7 @@ async def _maintain(warehouse: Warehouse, path: str, now_ms: int) -> None:
 
     if (schedule := await warehouse.catalog.store.change(path, take)) is not None:
         theirs = dataclasses.replace(warehouse, identity=await warehouse.catalog.holder_of(schedule.key))
+        is_account(theirs.identity.owner)
         table = await Resource.find(theirs, "table", warehouse.member_at(path))
         if table.entry.schedule == schedule:
             await maintain(table, schedule.plan)

@@ -17,6 +17,7 @@ from impl.api.http.exchange import Answer, Handler, HeaderPairs, Operation, Requ
 from impl.api.http.routes import Route
 from impl.api.late_documents import check_again_at_end
 from impl.api.node_face import ObjectNode
+from impl.api.quotas import Quotas
 from impl.api.s3 import policy_parameters, sequences
 from impl.api.s3.access import Access, Admitted, Place, checked_view
 from impl.api.s3.bucket.bucket_guard import BucketGuard
@@ -47,7 +48,9 @@ from impl.api.writers import Writers
 from impl.config.settings import S3Settings
 from impl.doors import Clock
 from impl.errors import AmberioError
+from impl.request_scope import LISTING_BYTES, reserve
 from impl.rules.replication import STAMP_HEADER
+from impl.workers.pool import Workers
 
 OTHERS: Final = ("/_", "/internal/", "/iceberg/v1/", "/delta-sharing/v1/")
 """The URL prefixes of the other APIs."""
@@ -62,7 +65,8 @@ log = structlog.get_logger(__name__)
 class S3Api:
     """The S3 API of one node. Without keys in `verifier` all is denied, unless `settings.anonymous` is set.
 
-    `iam` answers the requests of AWS's query protocol, which share the URL `/` with ListBuckets.
+    `iam` answers the requests of AWS's query protocol, which share the URL `/` with ListBuckets. Select needs
+    `workers`.
     """
 
     def __init__(
@@ -75,14 +79,18 @@ class S3Api:
         iam: Handler | None = None,
         encryption: Encryption | None = None,
         writers: Writers | None = None,
+        quotas: Quotas | None = None,
+        workers: Workers | None = None,
     ) -> None:
+        self._workers = workers
         self._node = node
         self._iam = iam
         self._settings = settings
         self._clock = clock
         self._verifier = verifier or Verifier(KeyRing(), settings.region, settings.simple_keys)
         writers = writers or Writers(node, settings.rules)
-        self._buckets = Buckets(node, clock, settings.region, self._verifier.keys, writers)
+        quotas = quotas or Quotas(node, clock)
+        self._buckets = Buckets(node, clock, settings.region, self._verifier.keys, writers, quotas=quotas)
         self._websites = Websites(self._buckets, settings.website_domains, self._answer)
         self._cross_origin = CrossOrigin(self._buckets, lambda request: self._target_of(request).bucket)
         self._access = Access(node, self._buckets, settings.anonymous)
@@ -216,6 +224,8 @@ class S3Api:
         charge = charged(call)
         if sequences.AT in given:
             await sequences.go_back(call, row.name, self._node)
+        if row.name.startswith("List"):
+            await reserve("listing", LISTING_BYTES)
         try:
             served = await row.serve(self._handlers_for(admitted))(call)
         except S3Error as error:
@@ -273,7 +283,9 @@ class S3Api:
 
     def _handlers_on(self, node: ObjectNode) -> Handlers:
         part_bytes_min = self._settings.part_bytes_min
-        return Handlers(node, self._buckets, self._clock, part_bytes_min, self._keys, meter=self.upload_meter)
+        return Handlers(
+            node, self._buckets, self._clock, part_bytes_min, self._keys, meter=self.upload_meter, workers=self._workers
+        )
 
 
 def _as_path(about: Target) -> str:

@@ -30,6 +30,7 @@ from impl.api.s3.wishes import (
     Wishes,
 )
 from impl.doors import Clock
+from impl.workers.pool import Workers
 
 Handle = Callable[[Call], Awaitable[Answer]]
 
@@ -46,6 +47,7 @@ class Handlers:
         keys: ObjectKeys,
         *,
         meter: UploadMeter,
+        workers: Workers | None,
     ) -> None:
         self.buckets = buckets
         self.configuration = Configuration(node, buckets, clock)
@@ -60,7 +62,7 @@ class Handlers:
         self.rules = Rules(self.configuration, buckets)
         self.restores = Restores(buckets, self.objects, self.amendments)
         self.multipart = Multipart(node, buckets, self.objects, clock, part_bytes_min, meter=meter)
-        self.queries = Queries(node, self.objects)
+        self.queries = Queries(node, self.objects, workers)
         self.posts = Posts(self.objects)
 
 

@@ -18,15 +18,13 @@ from impl.api import arguments
 from impl.api.conditions import byte_range
 from impl.api.http.exchange import Answer, Request, json_answer, read_body
 from impl.api.iceberg.errors import CatalogError, Forbidden
-from impl.api.iceberg.formats.file_io import BucketIO
-from impl.api.iceberg.formats.scans import Table
-from impl.api.iceberg.formats.tables import Json, decode, refusing
+from impl.api.iceberg.formats.tables import Json, refusing
 from impl.api.iceberg.operations.call import PAGE_MAX, decode_body, matched, origin_of
-from impl.api.sharing.delta_log import DeltaLog
-from impl.api.sharing.iceberg_log import IcebergLog
+from impl.api.sharing.job import Job, SharedFiles
 from impl.api.sharing.queries import CAPABILITIES, Query, Question
 from impl.api.sharing.registry import Recipient, Registry, Share, SharedTable, Token, digest_of
 from impl.errors import AmberioError, BadSeal, NeverWritten, NoSuchRoute, RangeNotSatisfiable
+from impl.request_scope import reserve_decoded
 
 URL_LIFETIME_MS: Final = 3_600_000
 BODY_BYTES_MAX: Final = 64 * 1024
@@ -111,7 +109,8 @@ class SharingApi:
         text = (request.header(b"authorization") or "").partition(" ")[2].strip()
         recipient, token = await self._admit(request, text.partition(".")[0], digest_of(text))
         if name in _QUESTIONS:
-            call.given.update(decode_body(await read_body(request, BODY_BYTES_MAX), Json))
+            await reserve_decoded(body := await read_body(request, BODY_BYTES_MAX))
+            call.given.update(decode_body(body, Json))
             return await self._ask(call, name, recipient, token)
         if name == "list_shares":
             shares = [await self._registry.granted(recipient, each) for each in recipient.shares]
@@ -143,27 +142,21 @@ class SharingApi:
         if asked.needs_history and not table.has_history:
             raise Forbidden("the table is shared without its history; ask for its latest version")
         files, location = await self._registry.open(table, call.request)
-        metadata, io = decode(await files.at(location).read(location)) if location else None, BucketIO(files)
         expires_ms = min(token.expires_ms, self._catalog.clock.now_ms() + URL_LIFETIME_MS)
         page = self._open(call, "pageToken", _Page)[:2] if call.given.get("pageToken") else (None, 0)
 
-        def url_of(file: str) -> str:
+        async def url_of(file: str) -> str:
             files.require("s3:GetObject", file)
-            ticket = io.wait(self._seal(call, _Ticket(recipient.name, token.digest, file, expires_ms)))
+            ticket = await self._seal(call, _Ticket(recipient.name, token.digest, file, expires_ms))
             start = origin_of(call.request) + call.request.path.rpartition("/")[0]
             return f"{start}/files/{digest_of(file)[:32]}.parquet?{TICKET}={quote(ticket, safe='')}"
 
-        def token_of(version: int, offset: int) -> str:
-            return io.wait(self._seal(call, _Page(version, offset, self._page_end_ms(call, expires_ms))))
+        async def token_of(version: int, offset: int) -> str:
+            return await self._seal(call, _Page(version, offset, self._page_end_ms(call, expires_ms)))
 
-        def answer() -> Answer:
-            with refusing("Cannot read the table"):
-                history = DeltaLog(io) if metadata is None else IcebergLog(Table(metadata, io))
-                return _QUESTIONS[name](
-                    Question(history, asked, _capabilities(call), url_of, token_of, expires_ms, *page)
-                )
-
-        return await self._catalog.in_thread(answer)
+        job = Job(_QUESTIONS[name], files.directory, location, asked, _capabilities(call), expires_ms, page)
+        directories = (files.at(location), files) if location else (files,)
+        return await self._catalog.run(job, SharedFiles(*directories, url_of=url_of, token_of=token_of))
 
     def _page_end_ms(self, call: _Call, expires_ms: int) -> int:
         """Paging does not keep an old version readable for ever."""

@@ -14,6 +14,7 @@ from impl.api.iceberg.formats.file_io import BucketIO
 from impl.api.iceberg.formats.scans import FILES_MAX
 from impl.api.iceberg.formats.tables import Json, decode
 from impl.api.sharing.history import Description, FileAction
+from impl.workers.child import blocking
 
 _COMMIT: Final = re.compile(r"(\d{20})\.json")
 _CHECKPOINT: Final = re.compile(r"(\d{20})\.checkpoint(?:\.\d{10}\.(\d{10}))?\.parquet")
@@ -22,14 +23,15 @@ _SHOWN: Final = ("partitionValues", "size", "modificationTime", "deletionTimesta
 
 
 class DeltaLog:
-    """The `History` of the table in the directory of `io`."""
+    """The `History` of the table in a directory."""
 
-    def __init__(self, io: BucketIO) -> None:
+    def __init__(self, io: BucketIO, directory: str) -> None:
+        self._directory = directory
         self._io = io.for_rows()
-        self._log = f"{io.files.directory}/_delta_log"
+        self._log = f"{directory}/_delta_log"
         self._checkpoints: dict[tuple[int, int], list[str]] = {}
         self._replayed: tuple[int, Json, dict[str, Json]] = (-1, {}, {})
-        times = io.wait(self._list())
+        times = self._list()
         if not times:
             raise NoSuchTable("the table has no log any more")
         self.times_ms = dict(zip(times, accumulate(times.values(), lambda last, at: max(last + 1, at)), strict=True))
@@ -53,12 +55,12 @@ class DeltaLog:
             if kind == "cdc" or (kind in ("add", "remove") and fields["dataChange"])
         ]
 
-    async def _list(self) -> dict[int, int]:
+    def _list(self) -> dict[int, int]:
         times = {}
-        async for location, head in self._io.files.at(self._log).listed():
+        for location, at_ms in blocking(self._io.files.times_ms(self._log)).items():
             name = location.removeprefix(f"{self._log}/")
             if found := _COMMIT.fullmatch(name):
-                times[int(found[1])] = head.updated_at_ms
+                times[int(found[1])] = at_ms
             elif found := _CHECKPOINT.fullmatch(name):
                 self._checkpoints.setdefault((int(found[1]), int(found[2] or 1)), []).append(name)
             _check_count(len(times) + len(self._checkpoints))
@@ -98,7 +100,7 @@ class DeltaLog:
         if fields.get("deletionVector"):
             raise CatalogError("the table has deletion vectors, so its files show deleted rows; rewrite them first")
         path = re.sub("^s3[an]://", "s3://", unquote(fields["path"]))
-        location = path if "://" in path else f"{self._io.files.directory}/{path}"
+        location = path if "://" in path else f"{self._directory}/{path}"
         return FileAction(kind, _without_nulls({name: fields.get(name) for name in _SHOWN}) | {"path": location})
 
 

@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 
 import msgspec
 
-from impl.api.http.body import BodyStream
 from impl.api.node_face import BodySource
 from impl.errors import AmberioError
 from impl.model import (
@@ -117,14 +116,14 @@ class NodeDouble:
         return nodes
 
     async def put(
-        self, path: str, body: bytes | BodyStream, *, condition: Condition, write_id: str | None, content_type: str
+        self, path: str, body: bytes | BodySource, *, condition: Condition, write_id: str | None, content_type: str
     ) -> Written:
         self.calls.append(f"put {path} {'bytes' if isinstance(body, bytes) else 'stream'}")
         await self._pass()
         digest = hashlib.sha256()
         size_bytes = 0
         inline = body if isinstance(body, bytes) else None
-        if isinstance(body, BodyStream):
+        if not isinstance(body, bytes):
             while piece := await body.read():
                 digest.update(piece)
                 size_bytes += len(piece)

@@ -20,6 +20,7 @@ from impl.api.metrics import HttpMetrics, ProcessMetrics, metrics_route
 from impl.api.native import HEALTH, NativeApi
 from impl.api.tests.double import NodeDouble
 from impl.doors import RealClock
+from impl.request_scope import DocumentBudget
 from impl.tests.waiting import WAIT_S, LoopClock, run_in_idle_time
 
 both_ways = pytest.mark.parametrize("way", ["direct", "tornado"])
@@ -142,6 +143,7 @@ async def serving(
         observer=metrics,
         clock=clock,
         limits=limits or HttpLimits(),
+        documents=DocumentBudget(128 * 2**20, wait_s=5),
         before_bytes=before_bytes,
         upgrades=upgrades or {},
         request_id_prefix="n1-7-",

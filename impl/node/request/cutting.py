@@ -10,9 +10,9 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Final
 
+from impl.budget import Budget, Loan
 from impl.model import PART_BYTES, Code, PartRef, Stored
 from impl.node.limits import PARTS_IN_FLIGHT_MAX
-from impl.node.room import Loan, Room
 from impl.storage.parts import sha256
 
 CUT_BYTES_MIN: Final = 64 * 1024
@@ -54,7 +54,7 @@ class _Block:
 class Cutter:
     """Takes the chunks of one body in order. A body of up to `inline_bytes_max` is kept whole, for the head."""
 
-    def __init__(self, room: Room, wait_s: float, put: Put, inline_bytes_max: int) -> None:
+    def __init__(self, room: Budget, wait_s: float, put: Put, inline_bytes_max: int) -> None:
         self.size_bytes = 0
         self._wait_s = wait_s
         self._put = put

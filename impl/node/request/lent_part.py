@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-from impl.node.room import PATIENCE_S, Room
+from impl.budget import PATIENCE_S, Budget
 
 PIECE_BYTES: Final = 256 * 1024
 """What a client reads at a time; a slow client's piece is not counted against the shared memory."""
@@ -18,7 +18,7 @@ class LentPart:
     `size_bytes` is the memory that this takes, if that is more than the span.
     """
 
-    def __init__(self, room: Room, span: range, fetch: Callable[[], Awaitable[bytes]], size_bytes: int = 0) -> None:
+    def __init__(self, room: Budget, span: range, fetch: Callable[[], Awaitable[bytes]], size_bytes: int = 0) -> None:
         self._loan = room.loan(self._drop)
         self._first = span.start
         self._size_bytes = size_bytes or len(span)

@@ -4,7 +4,7 @@ Where the configuration says so, a part is stored as a stripe of shards instead 
 
 Memory is bounded, whatever the size and number of objects. An upload holds the part that is being filled and up to
 PARTS_IN_FLIGHT_MAX more, a download the part that is being sent and the next one. All together have a limit, which they
-share fairly (`room.py`).
+share fairly (`impl/budget.py`).
 """
 
 import asyncio
@@ -14,6 +14,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequen
 from functools import partial
 from typing import Final, Protocol
 
+from impl.budget import Budget
 from impl.cluster.peers import Peers
 from impl.errors import (
     AmberioError,
@@ -32,7 +33,6 @@ from impl.node.limits import USUAL_MEMORY, Memory, Timing
 from impl.node.request.cutting import Cutter
 from impl.node.request.lent_part import GOING_ON_S, PIECE_BYTES, LentPart
 from impl.node.request.spreading import Spreading
-from impl.node.room import Room
 from impl.storage.parts import PartStore, sha256
 
 HEDGE_S: Final = 1.0
@@ -113,8 +113,8 @@ class Uploads:
         """The replica set that a slot has by now: it may move while a body is on its way."""
         self.stripes: Stripes
         self._spreading = Spreading(self._put_at, timing.part_s)
-        self._write_room = Room(memory.uploads_bytes_max, "uploads")
-        self._read_room = Room(memory.downloads_bytes_max, "downloads")
+        self._write_room = Budget(memory.uploads_bytes_max, "bytes for uploads")
+        self._read_room = Budget(memory.downloads_bytes_max, "bytes for downloads")
 
     def in_use(self) -> Mapping[str, Callable[[], int]]:
         """The resources that uploads and downloads share (in_use.py)."""

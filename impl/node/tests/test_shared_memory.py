@@ -10,13 +10,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from impl.budget import Budget, Loan
 from impl.client import CLIENT, Client
 from impl.cluster.peers import Peers
 from impl.errors import Overloaded
 from impl.model import PART_BYTES, Head, PartRef, ReplicaSet, Stored
 from impl.node.limits import BEHIND_BYTES_MAX, Memory, Timing
 from impl.node.request.uploads import Uploads
-from impl.node.room import Loan, Room
 from impl.storage.parts import PartStore
 from impl.tests.waiting import run_in_idle_time
 
@@ -192,7 +192,7 @@ def test_a_part_is_read_from_another_replica_if_one_hangs() -> None:
 @pytest.mark.parametrize("other", [Client("b", "l"), Client("a", "l"), Client("b", "k")])
 def test_memory_that_comes_free_goes_to_the_client_that_has_less(other: Client) -> None:
     async def story() -> None:
-        room = Room(10, "tests")
+        room = Budget(10, "tests")
         served: list[tuple[Client, Loan]] = []
 
         async def take(client: Client) -> None:
@@ -214,7 +214,7 @@ def test_memory_that_comes_free_goes_to_the_client_that_has_less(other: Client) 
 
 def test_a_client_that_waits_too_long_must_slow_down_and_takes_nothing() -> None:
     async def story() -> None:
-        room = Room(10, "tests")
+        room = Budget(10, "tests")
         holder, other = room.loan(lambda: False), room.loan(lambda: False)
         await holder.take(10, WAIT_S)
         with pytest.raises(Overloaded, match="slow down"):

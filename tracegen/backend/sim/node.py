@@ -5,7 +5,7 @@ import contextvars
 import math
 import random
 import re
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from typing import Any, Final, Literal, TypeVar
 
@@ -40,6 +40,7 @@ from impl.node.life.birth import Uninitialised
 from impl.node.life.opening import Doors, OpenLogTier
 from impl.node.life.running import Running
 from impl.node.life.start import start_node
+from impl.request_scope import DocumentBudget
 from impl.server.lakehouse import Lakehouse
 from impl.storage.uses import Part
 from tracegen.backend.sim.archive import SimBucket
@@ -210,9 +211,9 @@ class SimNode:
         guard = Guard(running.node, verifier, self.clock, self.settings.native, MonitoringSettings(), s3.bucket_guard)
         native = guard.guarded(now.api.routes()) if self.is_guarded else now.api.routes()
         now.all_routes = (*native, *of_archive, *s3.routes())
-        lakehouse = Lakehouse(
-            Objects(now.api.writers, encryption, s3.bucket_guard, self._random), verifier, self.settings
-        )
+        objects = Objects(now.api.writers, encryption, s3.bucket_guard, s3.buckets.quotas, self._random)
+        documents = DocumentBudget(self.settings.limits.documents_bytes_max, self.settings.limits.request_s)
+        lakehouse = Lakehouse(objects, verifier, self.settings, _InlineWorkers(), documents)
         now.all_routes += lakehouse.routes
         now.routes = HotRoutes(now.all_routes)
         self._network.listen(self.name, running.rpc, now.context)
@@ -487,6 +488,14 @@ class SimNode:
                     return route.operations[request.method]
             raise AssertionError(f"no route for {request.method} {request.path}")
         return found
+
+
+class _InlineWorkers:
+    """Runs jobs on the node's own loop. That is enough for commits, whose jobs call their host only by awaiting it."""
+
+    async def run(self, job: Callable[[Any], Awaitable[Any]], host: object, *, is_long: bool = False) -> Any:
+        await asyncio.to_thread(lambda: None)  # a job takes time
+        return await job(host)
 
 
 def _function_of(task: "asyncio.Task[Any]") -> str:

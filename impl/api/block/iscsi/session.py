@@ -77,6 +77,10 @@ class Session:
                 self._link.send(Header(Opcode.REJECT, NO_TAG, response=NOT_SUPPORTED), request.header)
 
     async def _command(self, nexus: Nexus, request: Pdu) -> None:
+        async with self._link.connection.reserved(min(request.word(20), TRANSFER_BYTES_MAX)):
+            await self._execute(nexus, request)
+
+    async def _execute(self, nexus: Nexus, request: Pdu) -> None:
         expected = request.word(20)
         task = Task(nexus, int.from_bytes(request.lun), request.header[32:], b"")
         status, sense, answer = GOOD, b"", b""

@@ -40,6 +40,7 @@ class IscsiServer:
             nonlocal nexus
             if login.declared["SessionType"] != "Discovery":
                 nexus = opened.enter_context(self._joined(login.port, await self._open(login, opened), connection))
+                connection.logged_in()
 
         async def targets(wanted: str) -> bytes:
             names = [PREFIX + volume.name for volume in await self._gateway.visible(login.client)]

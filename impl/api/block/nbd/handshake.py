@@ -79,6 +79,7 @@ class NbdServer:
             async with asyncio.timeout(HANDSHAKE_S):
                 transmission = await _Handshake(self, connection, opened).run()
             if transmission is not None:
+                connection.logged_in()
                 opened.callback(connection.abort)
                 await transmission.run()
 

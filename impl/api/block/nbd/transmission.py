@@ -95,7 +95,6 @@ class Transmission:
         self._disk = disk
         self._replies = replies
         self._contexts = contexts
-        self._held_bytes = 0
 
     async def run(self) -> None:
         """Answer requests until the client disconnects."""
@@ -106,16 +105,14 @@ class Transmission:
             )
             if has_payload and request.length > PAYLOAD_BYTES_MAX:
                 raise Violation(f"an NBD payload of {request.length} bytes; at most {PAYLOAD_BYTES_MAX} are allowed")
-            payload = await connection.receive(request.length) if has_payload else b""
-            held_bytes = request.length if request.command == Command.READ else len(payload)
-            self._held_bytes += held_bytes
             number += 1  # cookies need not be unique
-            connection.start(number, self._answer(request, payload, held_bytes))
+            connection.start(number, self._serve(request, bool(has_payload), received := asyncio.Event()))
+            await received.wait()
         await asyncio.gather(*connection.requests.values())
 
     async def _next(self) -> _Request:
         connection = self._connection
-        while len(connection.requests) >= REQUESTS_MAX or self._held_bytes >= PAYLOAD_BYTES_MAX:
+        while len(connection.requests) >= REQUESTS_MAX:
             await asyncio.wait(connection.requests.values(), return_when=asyncio.FIRST_COMPLETED)
         await connection.writer.drain()
         is_extended = self._replies is Replies.EXTENDED
@@ -125,14 +122,19 @@ class Transmission:
             raise Violation(f"an NBD request begins with {request.magic:#x}")
         return request
 
-    async def _answer(self, request: _Request, payload: bytes, held_bytes: int) -> None:
+    async def _serve(self, request: _Request, has_payload: bool, received: asyncio.Event) -> None:
+        has_data = has_payload or request.command == Command.READ
+        async with self._connection.reserved(min(request.length, PAYLOAD_BYTES_MAX) if has_data else 0):
+            payload = await self._connection.receive(request.length) if has_payload else b""
+            received.set()
+            await self._answer(request, payload)
+
+    async def _answer(self, request: _Request, payload: bytes) -> None:
         try:
             code, chunks = 0, await self._execute(request, payload) or [(NONE, b"", b"")]
         except AmberioError as error:
             code, text = _code_of(error, request), str(error)[:200].encode()
             chunks = [(ERROR, struct.pack("!IH", code, len(text)) + text, b"")]
-        finally:
-            self._held_bytes -= held_bytes
         if self._replies is Replies.SIMPLE:
             self._connection.send(struct.pack("!IIQ", SIMPLE_MAGIC, code, request.cookie), chunks[0][2])
             return

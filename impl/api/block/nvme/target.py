@@ -10,7 +10,7 @@ from typing import Final
 from impl.api.block.nvme import pages
 from impl.api.block.nvme.controller import CONNECT, IO_QUEUES_MAX, KEEP_ALIVE_MS, Admin, Controller
 from impl.api.block.nvme.namespace import Namespace
-from impl.api.block.nvme.wire import QUEUE_ENTRIES, Command, Failed, Queue, Status
+from impl.api.block.nvme.wire import QUEUE_ENTRIES, TRANSFER_BYTES_MAX, Command, Failed, Queue, Status
 from impl.api.block.serving import HANDSHAKE_S, Connection, Violation
 from impl.config.settings import Address
 from impl.errors import AmberioError, NeverWritten, VolumeDenied
@@ -51,6 +51,8 @@ class NvmeServer:
                 raise Violation(f"NVMe Connect: {failure.status.name}") from None
         controller.queues[queue.id] = queue
         try:
+            if controller.namespace is not None:
+                connection.logged_in()
             queue.complete(command, controller.number)
             await _run(controller, queue)
         finally:
@@ -102,7 +104,8 @@ async def _run(controller: Controller, queue: Queue) -> None:
 
     async def answer(command: Command) -> None:
         try:
-            queue.complete(command, await execute(await queue.with_data(command)))
+            async with queue.connection.reserved(min(command.size_bytes, TRANSFER_BYTES_MAX)):
+                queue.complete(command, await execute(await queue.with_data(command)))
         except Failed as failure:
             queue.complete(command, status=failure.status)
 

@@ -17,9 +17,11 @@ from impl.api.block.nbd.handshake import NbdServer
 from impl.api.block.nvme.target import DISCOVERY, NvmeServer
 from impl.api.block.scsi.commands import COMMANDS, execute
 from impl.api.block.scsi.task import Failed, Nexus, Task, Unit
-from impl.api.block.serving import Connection, Port, digest
+from impl.api.block.serving import LOGINS_MAX, LOGINS_PER_ADDRESS_MAX, Connection, Port, digest
 from impl.config.settings import Address
 from impl.config.volumes import ChapAccount, VolumeSettings
+from impl.request_scope import DocumentBudget
+from impl.tests.waiting import until
 from impl.volumes.disk import Disk
 from impl.volumes.tests.rig import Rig, filled
 
@@ -31,6 +33,8 @@ class Client:
     rig: Rig
     reader: asyncio.StreamReader
     send: Callable[[bytes], None]
+    port: int
+    budget: DocumentBudget
 
     async def take(self, shape: str) -> tuple[int, ...]:
         return struct.unpack(shape, await self.reader.readexactly(struct.calcsize(shape)))
@@ -40,10 +44,11 @@ class Client:
 async def client_of(server: Callable[[Rig], Callable[[Connection], Awaitable[None]]]) -> AsyncIterator[Client]:
     rig = Rig()
     await rig.operations.create("v", 8 * GIB)
-    address = await (port := Port(server(rig))).listen(Address("127.0.0.1", 0))
+    budget = DocumentBudget(128 * 2**20, wait_s=60)
+    address = await (port := Port(server(rig), budget)).listen(Address("127.0.0.1", 0))
     reader, writer = await asyncio.open_connection(address.host, address.port)
     async with asyncio.timeout(60):
-        yield Client(rig, reader, writer.write)
+        yield Client(rig, reader, writer.write, address.port, budget)
     writer.close()
     await port.close()
 
@@ -214,5 +219,41 @@ def test_a_stranger_cannot_pile_up_answers_of_nvme_discovery() -> None:
             for _ in range(32):
                 assert await client.take(f"<32xQ{2**20 - 16}x22xH") == (1, 0)
                 assert connections[0].writer.transport.get_write_buffer_size() < 2**21
+
+    asyncio.run(check())
+
+
+def test_silent_strangers_displace_only_each_other() -> None:
+    async def check() -> None:
+        async with client_of(lambda rig: NbdServer(rig.gateway, is_anonymous=True).serve) as client:
+            client.send((3).to_bytes(4) + option(1, b"v"))
+            await client.take("!18xQ2x")
+            strangers = []
+            for source_ip in ("127.0.0.2", *["127.0.0.1"] * 2 * LOGINS_MAX):
+                strangers.append(await asyncio.open_connection("127.0.0.1", client.port, local_addr=(source_ip, 0)))
+                await strangers[-1][0].readexactly(18)
+            await until(lambda: sum(not reader.at_eof() for reader, _ in strangers) == 1 + LOGINS_PER_ADDRESS_MAX)
+            assert not strangers[0][0].at_eof()
+            client.send(struct.pack("!IHHQQI", 0x25609513, 0, 3, 7, 0, 0))
+            assert await client.take("!4xIQ") == (0, 7)
+            for _, writer in strangers:
+                writer.close()
+
+    asyncio.run(check())
+
+
+def test_the_data_of_a_read_counts_until_the_host_has_taken_it() -> None:
+    async def check() -> None:
+        async with client_of(lambda rig: NbdServer(rig.gateway, is_anonymous=True).serve) as client:
+            size_bytes = client.budget.share
+            client.send(
+                (3).to_bytes(4) + option(1, b"v") + struct.pack("!IHHQQI", 0x25609513, 0, 0, 7, 0, size_bytes) * 3
+            )
+            await client.take("!18xQ2x")
+            for _ in range(3):
+                assert await client.take("!4xIQ") == (0, 7)
+                assert client.budget.held_bytes == size_bytes
+                await client.reader.readexactly(size_bytes)
+            await until(lambda: not client.budget.held_bytes)
 
     asyncio.run(check())

@@ -3,6 +3,7 @@
 Clients write the metadata, manifests and logs in which locations are found, so every location is checked when used.
 """
 
+import asyncio
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, replace
 from typing import Final
@@ -10,6 +11,7 @@ from typing import Final
 from impl.access.bucket import Bucket
 from impl.access.credentials import Identity
 from impl.api.deletes import delete_current
+from impl.api.encryption.envelope import Method
 from impl.api.encryption.service import Encryption
 from impl.api.encryption.streams import Content
 from impl.api.guard import BucketGuard
@@ -17,14 +19,18 @@ from impl.api.http.body import WholeBody
 from impl.api.iceberg.catalog.entries import is_within
 from impl.api.iceberg.errors import CatalogError, Forbidden, NoSuchFile
 from impl.api.outbox.entries import Origin
+from impl.api.quotas import Quotas
 from impl.api.walking import walk
 from impl.api.writers import Writers
 from impl.doors import Random
 from impl.model import INLINE_BODY_BYTES_MAX, PATH_BYTES_MAX, Head
 from impl.protocol.change import NO_CONDITION, Condition
+from impl.request_scope import LISTING_BYTES, reserve
 
 SCHEME: Final = "s3://"
-METADATA_BYTES_MAX: Final = 64 * 1024 * 1024
+METADATA_BYTES_MAX: Final = 32 * 1024 * 1024
+LISTED_BYTES: Final = 128
+"""The memory of an entry of a listing, beside its location."""
 
 
 @dataclass(frozen=True)
@@ -34,6 +40,7 @@ class Objects:
     writers: Writers
     encryption: Encryption
     buckets: BucketGuard
+    quotas: Quotas
     random: Random
 
 
@@ -76,18 +83,22 @@ class Files:
         await self.objects.buckets.require_same(self.bucket)
         return head, await self.objects.encryption.content(path, head)
 
-    async def read(self, location: str, bytes_max: int = METADATA_BYTES_MAX) -> bytes:
-        """A whole object. Raises NoSuchFile, and CatalogError if it is too large."""
+    async def read(self, location: str) -> bytes:
+        """A metadata file, as a document of the request. Raises NoSuchFile, and CatalogError if it is too large."""
         head, content = await self.open(location)
-        if head.size_bytes > bytes_max:
-            raise CatalogError(f"{location} has {head.size_bytes} bytes; the server reads at most {bytes_max}")
+        check_size(location, head.size_bytes, METADATA_BYTES_MAX)
+        await reserve("result", head.size_bytes)
         return await content.read(0, head.size_bytes)
 
-    async def write(self, location: str, body: bytes) -> None:
-        """Write an object, unless there is one already."""
+    async def write(self, location: str, body: bytes, source: Method | None) -> None:
+        """Write an object, unless there is one already. `source` is as for `Encryption.store_in`."""
+        await asyncio.create_task(self._write(location, body, source))  # a quota has one reservation for each task
+
+    async def _write(self, location: str, body: bytes, source: Method | None) -> None:
         path, bucket, objects = self.require("s3:PutObject", location), self.bucket, self.objects
         inline_bytes_max = 0 if bucket.is_versioned else INLINE_BODY_BYTES_MAX
-        stored, sealed = await objects.encryption.store_in(bucket, path, WholeBody(body), inline_bytes_max)
+        await objects.quotas.reserve(bucket, path, len(body))
+        stored, sealed = await objects.encryption.store_in(bucket, path, WholeBody(body), inline_bytes_max, source)
         await objects.buckets.require_same(bucket)
         written = await objects.writers.into(bucket, self._origin).write(
             path,
@@ -111,9 +122,25 @@ class Files:
         async for path, head in walk(self.objects.writers.node, self.require("s3:GetObject", f"{self.directory}/")):
             yield SCHEME + path, head
 
+    async def times_ms(self) -> dict[str, int]:
+        """When each object in the directory was written, by location. Raises DocumentTooLarge if there are too many."""
+        times, size_bytes = {}, 0
+        await reserve("listing", LISTING_BYTES)
+        async for location, head in self.listed():
+            size_bytes += len(location) + LISTED_BYTES
+            await reserve(self.directory, size_bytes)
+            times[location] = head.updated_at_ms
+        return times
+
     @property
     def _origin(self) -> Origin:
         return Origin("iceberg", account=self.identity.owner)
+
+
+def check_size(location: str, size_bytes: int, bytes_max: int) -> None:
+    """Raises CatalogError if a file is too large to be read whole."""
+    if size_bytes > bytes_max:
+        raise CatalogError(f"{location} has {size_bytes} bytes; the server reads at most {bytes_max}")
 
 
 def key_of(bucket: Bucket, location: str) -> str:

@@ -18,6 +18,7 @@ from impl.access.policy_conditions import of_tags
 from impl.api.iceberg.catalog import policies
 from impl.api.iceberg.catalog.entries import BLANK, DataFilter, Entry, Kind, Name, dotted, is_within, slashed
 from impl.api.iceberg.catalog.files import Files, key_of
+from impl.api.iceberg.catalog.job_files import JobFiles
 from impl.api.iceberg.catalog.migration import migrate
 from impl.api.iceberg.catalog.store import Transaction
 from impl.api.iceberg.catalog.warehouse import Warehouse
@@ -128,6 +129,17 @@ class Resource:
             return lent.may(s3_action, key) and warehouse.authorizer.decide(s3_action, key).outcome != "explicitDeny"
 
         return replace(lent, may=may)
+
+    async def metadata_file(self) -> Files:
+        """Its current metadata file, unfiltered. Raises AccessDenied, Forbidden, NoSuchTable, NoSuchView."""
+        files = await self.files(f"Load{self.kind.title()}")
+        if self.filters:
+            raise Forbidden(f"a data filter applies to the caller in {self.label}")
+        return files.at(self.entry.metadata_location)
+
+    async def job_files(self, action: str) -> JobFiles:
+        """For a job: its metadata file, and its directory for an action. Raises as `metadata_file` does."""
+        return JobFiles(await self.metadata_file(), await self.files(action))
 
     @property
     def base_location(self) -> str:

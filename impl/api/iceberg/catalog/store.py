@@ -19,9 +19,10 @@ from impl.api.node_face import ObjectNode
 from impl.api.s3.path_queues import PathQueues
 from impl.api.walking import walk
 from impl.doors import Clock, Random
-from impl.errors import AmberioError, OutcomeUnknown, Overloaded, TooLarge
+from impl.errors import AmberioError, InvalidArgument, OutcomeUnknown, Overloaded, QuotaExceeded, TooLarge
 from impl.model import SYSTEM_START, Attributes, Head, attribute
 from impl.protocol.change import Condition
+from impl.request_scope import LISTING_BYTES, reserve
 
 START: Final = SYSTEM_START + "i/"
 RECORDS: Final = START + "_transactions/"
@@ -29,6 +30,8 @@ ATTEMPTS_MAX: Final = 100
 KEYS_MAX: Final = 512
 KEY_LIFETIME_MS: Final = 30 * 60_000
 VALUE_BYTES_MAX: Final = 1024 * 1024
+DECODED_FACTOR: Final = 12
+"""How many times its size a register takes in memory, if it is full of short strings."""
 PATIENCE_S: Final = 0.25
 """How long a writer waits for a transaction before it aborts it, for each register of that transaction."""
 PAUSE_S: Final = 0.02
@@ -140,6 +143,7 @@ class Store(Generic[V]):
 
     async def summaries(self, prefix: str, after: str | None = None) -> AsyncIterator[tuple[str, dict[str, str]]]:
         """The paths that have a value, in order, each with the summary of its value."""
+        await reserve("listing", LISTING_BYTES)
         async for path, head in walk(self._node, prefix, after=after):
             status = attribute(head.attributes, _STATUS)
             if not status:
@@ -163,7 +167,7 @@ class Store(Generic[V]):
                 except _Replayed:
                     self.counts["replayed"] += 1
                     return None
-                except CatalogError:
+                except (CatalogError, InvalidArgument, TooLarge, QuotaExceeded, Overloaded):
                     self.counts["refused"] += 1
                     await _undo(transaction)
                     raise
@@ -218,6 +222,7 @@ class Store(Generic[V]):
         for _ in range(ATTEMPTS_MAX):
             if (head := await self._live(path)) is None:
                 return "", _State()
+            await reserve(path, DECODED_FACTOR * head.size_bytes)
             etag, cell = head.etag or "", self._decode(await whole_body(self._node, path, head))
             if cell.intent is None:
                 return etag, cell.state

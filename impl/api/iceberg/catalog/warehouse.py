@@ -4,13 +4,11 @@ A warehouse is a bucket. The paths of its registers contain the bucket's creatio
 name inherits neither tables nor policies.
 """
 
-import asyncio
 import hashlib
-from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from functools import cached_property
-from typing import Final, TypeVar
+from functools import cached_property, partial
+from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -24,20 +22,22 @@ from impl.access.policy_conditions import RequestProperties
 from impl.api.bucket_registers import read_bucket
 from impl.api.iceberg.catalog.entries import Entry, Name, decoded, encoded
 from impl.api.iceberg.catalog.files import SCHEME, Files, Objects
+from impl.api.iceberg.catalog.job_files import JobFiles
 from impl.api.iceberg.catalog.metrics import LakehouseMetrics
 from impl.api.iceberg.catalog.store import START, Store
 from impl.api.iceberg.errors import Forbidden, NoSuchWarehouse
 from impl.api.s3.path_queues import PathQueues
-from impl.errors import NeverWritten
+from impl.errors import AmberioError, NeverWritten
+from impl.workers.pool import Workers
 
-SCANS_AT_ONCE_MAX: Final = 2
+Host = TypeVar("Host", bound=JobFiles)
 T = TypeVar("T")
 
 
 class Catalog:
     """What all requests on one node share. If it `is_open`, everybody may do everything (`native.anonymous`)."""
 
-    def __init__(self, objects: Objects, directory: Directory, region: str, is_open: bool) -> None:
+    def __init__(self, objects: Objects, directory: Directory, workers: Workers, region: str, is_open: bool) -> None:
         self.objects = objects
         self.directory = directory
         self.region = region
@@ -47,7 +47,7 @@ class Catalog:
         self.metrics = LakehouseMetrics(self.store.counts)
         self.migrated: set[str] = set()
         self.copying = PathQueues()
-        self._threads = ThreadPoolExecutor(SCANS_AT_ONCE_MAX, "scan")
+        self._workers = workers
 
     async def open(self, name: str, identity: Identity, properties: RequestProperties) -> "Warehouse":
         """The warehouse in a bucket; this checks no right. Raises NoSuchWarehouse."""
@@ -74,9 +74,15 @@ class Catalog:
             raise Forbidden("the access key that set this up was revoked; set it up again with another key")
         return identity
 
-    async def in_thread(self, work: Callable[[], T]) -> T:
-        """Run work that waits for files. It has threads of its own, as the node needs the others to read them."""
-        return await asyncio.get_running_loop().run_in_executor(self._threads, work)
+    async def run(self, job: Callable[[Host], Awaitable[T]], files: Host, *, is_long: bool = False) -> T:
+        """Run a job of `formats/jobs.py` in a worker. If it fails, the files that it has written are deleted."""
+        from impl.api.iceberg.formats.jobs import refusing_malformed  # late: it needs pyiceberg
+
+        try:
+            return await self._workers.run(partial(refusing_malformed, job), files, is_long=is_long)
+        except AmberioError:
+            await files.discard()
+            raise
 
 
 @dataclass(frozen=True)

@@ -1,34 +1,45 @@
-"""Lets pyiceberg, in a thread, use `Files` on the node's event loop. It gets no other way to a disk or a network."""
+"""Lets pyiceberg, in a worker process, use the files of its job. It gets no other way to a disk or a network."""
 
-import asyncio
 import copy
 import io
-from collections.abc import Coroutine
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import pyarrow
 from pyiceberg.avro import file as avro_file
 from pyiceberg.io import FileIO, InputFile, OutputFile
 
-from impl.api.iceberg.catalog.files import Files
+from impl.api.iceberg.catalog.files import check_size
+from impl.api.iceberg.catalog.job_files import JobFiles
 from impl.api.iceberg.errors import NoSuchFile
 from impl.api.iceberg.formats.decoding import StrictDecoder, modest_rows, plain_avro
+from impl.errors import ReplacedMeanwhile
+from impl.workers.child import blocking
 
 FILE_BYTES_MAX: Final = 256 * 1024 * 1024
-TIMEOUT_S: Final = 300.0
-T = TypeVar("T")
 
 vars(avro_file)["new_decoder"] = StrictDecoder
 
 
-class BucketIO(FileIO):
-    """Make it on the event loop, and use it in another thread. Files are read whole, and must be Avro."""
+async def read_file(files: JobFiles, location: str, bytes_max: int = FILE_BYTES_MAX) -> bytes:
+    """A whole file, of which the node holds only a piece at a time. Raises CatalogError if it is too large."""
+    first, whole = await files.read(location, 0), io.BytesIO()
+    check_size(location, first.size_bytes, bytes_max)
+    whole.write(first.content)
+    while whole.tell() < first.size_bytes:
+        piece = await files.read(location, whole.tell())
+        if (piece.generation, piece.size_bytes) != (first.generation, first.size_bytes):
+            raise ReplacedMeanwhile(f"{location} was replaced while it was read; try again")
+        whole.write(piece.content)
+    return whole.getvalue()
 
-    def __init__(self, files: Files) -> None:
+
+class BucketIO(FileIO):
+    """Files are read whole, and must be Avro."""
+
+    def __init__(self, files: JobFiles) -> None:
         super().__init__()
         self.files = files
         self.checked = plain_avro
-        self._loop = asyncio.get_running_loop()
 
     def for_rows(self) -> "BucketIO":
         """The same directory, to read data files and Delta logs instead of Avro."""
@@ -45,12 +56,8 @@ class BucketIO(FileIO):
         return _File(location, self)
 
     def delete(self, location: str | InputFile | OutputFile) -> None:
-        """Delete a file."""
-        self.wait(self.files.delete(location if isinstance(location, str) else location.location))
-
-    def wait(self, work: Coroutine[Any, Any, T]) -> T:
-        """Run a coroutine on the event loop, and return its result."""
-        return asyncio.run_coroutine_threadsafe(work, self._loop).result(TIMEOUT_S)
+        """Only the node deletes files."""
+        raise NotImplementedError("a job deletes no file")
 
 
 class _File(InputFile, OutputFile):
@@ -59,7 +66,7 @@ class _File(InputFile, OutputFile):
         self._bucket = bucket
 
     def __len__(self) -> int:
-        return self._bucket.wait(self._bucket.files.open(self.location))[0].size_bytes
+        return blocking(self._bucket.files.read(self.location, 0, 0)).size_bytes
 
     def exists(self) -> bool:
         try:
@@ -68,7 +75,7 @@ class _File(InputFile, OutputFile):
             return False
 
     def open(self, seekable: bool = True) -> Any:
-        content = self._bucket.wait(self._bucket.files.read(self.location, FILE_BYTES_MAX))
+        content = blocking(read_file(self._bucket.files, self.location))
         return pyarrow.BufferReader(self._bucket.checked(content))
 
     def create(self, overwrite: bool = False) -> Any:
@@ -88,7 +95,7 @@ class _Output(io.BytesIO):
         if not self.closed:
             content = self.getvalue()
             super().close()
-            self._bucket.wait(self._bucket.files.write(self._location, content))
+            blocking(self._bucket.files.write(self._location, content))
 
     def __del__(self) -> None:
-        """An abandoned file is not written: the garbage collector may run on the event loop."""
+        """An abandoned file is not written."""

@@ -4,7 +4,6 @@ New manifests inherit their sequence number from the manifest list (Iceberg Tabl
 so only that list is written again. A snapshot's claim to be an append is not trusted: the lists are compared.
 """
 
-import asyncio
 import io
 from contextlib import suppress
 from typing import Any, Final
@@ -12,9 +11,10 @@ from typing import Any, Final
 import fastavro
 from fastavro.schema import SchemaParseException
 
-from impl.api.iceberg.catalog.files import Files
+from impl.api.iceberg.catalog.job_files import JobFiles
 from impl.api.iceberg.errors import CatalogError
 from impl.api.iceberg.formats.decoding import plain_avro
+from impl.api.iceberg.formats.file_io import read_file
 from impl.api.iceberg.formats.tables import REBASED_FROM, Change, Json, ancestry, decode, refusing, snapshots_of
 
 PROPERTY: Final = "commit.rebase-appends"
@@ -24,7 +24,7 @@ _CHECKPOINTS: Final = ("flink.", "kafka.connect.", "spark.sql.streaming.")
 _COUNTED: Final = ("data-files", "records", "files-size", "delete-files", "position-deletes", "equality-deletes")
 
 
-async def rebased(change: Change, base: Json, files: Files, location: str) -> Change | None:
+async def rebased(change: Change, base: Json, files: JobFiles, location: str) -> Change | None:
     """The commit on top of `base`, with its new manifest list written to `location`; None if it stays as it is."""
     if [update.get("action") for update in change.updates] != ["add-snapshot", "set-snapshot-ref"]:
         return None
@@ -37,10 +37,10 @@ async def rebased(change: Change, base: Json, files: Files, location: str) -> Ch
         known = snapshots_of(base)
         tip, parents = known[branch["snapshot-id"]], [] if parent_id is None else [known[parent_id]]
         moved = _moved(snapshot, tip, base["last-sequence-number"] + 1) | {"manifest-list": location}
-        lists = [await files.read(each["manifest-list"]) for each in (snapshot, tip, *parents)]
-        content, added = await asyncio.to_thread(_merged, moved, *lists)
+        lists = [await read_file(files, each["manifest-list"]) for each in (snapshot, tip, *parents)]
+        content, added = _merged(moved, *lists)
         for manifest in added:
-            await asyncio.to_thread(_check_inherits, await files.read(manifest["manifest_path"]))
+            _check_inherits(await read_file(files, manifest["manifest_path"]))
         await files.write(location, content)
         updates = [change.updates[0] | {"snapshot": moved}, ref | branch | {"snapshot-id": moved["snapshot-id"]}]
         return Change([each for each in change.requirements if each not in on_branch], updates)

@@ -20,13 +20,12 @@ from pyparsing import ParseBaseException
 
 from impl.api.iceberg.catalog.entries import DataFilter
 from impl.api.iceberg.errors import CatalogError, Forbidden
-from impl.api.iceberg.formats.file_io import BucketIO
 from impl.api.iceberg.formats.scans import ALL_ROWS, Table, field_ids
 from impl.api.iceberg.formats.tables import Change, Json, as_json, committed, refusing
 
-GROUP_BYTES_MAX: Final = 64 * 1024 * 1024
+GROUP_BYTES_MAX: Final = 32 * 1024 * 1024
 """How much Parquet is merged into one file, by the sizes that manifests claim."""
-ROWS_BYTES_MAX: Final = 512 * 1024 * 1024
+ROWS_BYTES_MAX: Final = 64 * 1024 * 1024
 """No further file is read while so many bytes of rows are in memory."""
 REWRITTEN_BYTES_MAX: Final = 1024 * 1024 * 1024
 """For one compaction, or one filtered copy."""
@@ -47,7 +46,7 @@ def row_filter(text: str, schema: Schema) -> BooleanExpression:
         return expression
 
 
-def filtered(table: Table, filters: Sequence[DataFilter], io: BucketIO, location: str) -> Json:
+def filtered(table: Table, filters: Sequence[DataFilter], location: str) -> Json:
     """Copy what passes all filters to `location`, and return the copy's metadata. Raises Forbidden, CatalogError.
 
     The copy has no history, statistics, partitions or properties of the table: they could show what is hidden.
@@ -62,7 +61,7 @@ def filtered(table: Table, filters: Sequence[DataFilter], io: BucketIO, location
         empty = {"location": location, "table-uuid": model.table_uuid, "last-column-id": shown.highest_field_id}
         empty |= {"schemas": [shown], "partition-specs": [{"spec-id": 0, "fields": []}], "last-partition-id": 999}
         empty |= {"sort-orders": [{"order-id": 0, "fields": []}], "last-updated-ms": model.last_updated_ms}
-        copy = Table(as_json(TableMetadataV2.model_validate(empty)), io)
+        copy = Table(as_json(TableMetadataV2.model_validate(empty)), table.io)
         tasks = table.tasks(model.current_snapshot_id, rows)
         if _size_bytes(tasks) > REWRITTEN_BYTES_MAX:
             raise CatalogError(f"the server filters at most {REWRITTEN_BYTES_MAX} bytes of a table, and this has more")

@@ -17,17 +17,18 @@ from impl.api.iceberg.formats.tables import Json, ancestry, parsed, refusing, sn
 
 FILES_MAX: Final = 100_000
 ALL_ROWS: Final = AlwaysTrue()
+_HARMLESS: Final = ("schema.name-mapping.default", "write.parquet.", "write.metadata.metrics.")
 _CONTENTS: Final = ("data", "position-deletes", "equality-deletes")
 
 
 class Table:
     """A table as of one metadata file.
 
-    `model` has no properties but the name mapping: others would have pyiceberg import the classes that they name.
+    `model` has only the properties about file formats: others would have pyiceberg import the classes that they name.
     """
 
     def __init__(self, metadata: Json, io: BucketIO) -> None:
-        harmless = {k: v for k, v in metadata.get("properties", {}).items() if k == "schema.name-mapping.default"}
+        harmless = {k: v for k, v in metadata.get("properties", {}).items() if k.startswith(_HARMLESS)}
         self.metadata = metadata
         self.io = io
         self.model = parsed(with_snapshots(metadata, set()) | {"properties": harmless})

@@ -18,10 +18,12 @@ import msgspec
 from impl.api import arguments
 from impl.api.http.exchange import Answer, Request, json_answer
 from impl.api.iceberg.catalog.entries import SEPARATOR, Entry, Kind, Name, checked
+from impl.api.iceberg.catalog.files import LISTED_BYTES
 from impl.api.iceberg.catalog.resources import Resource
 from impl.api.iceberg.catalog.store import Key, Transaction
 from impl.api.iceberg.catalog.warehouse import Catalog, Warehouse
 from impl.api.iceberg.errors import CatalogError
+from impl.request_scope import reserve
 
 NAMESPACE: Final = "/namespaces/{namespace}"
 TABLE: Final = NAMESPACE + "/tables/{table}"
@@ -119,11 +121,13 @@ class Call:
         size = self.query.get("pageSize", str(PAGE_MAX if "pageToken" in self.query else UNPAGED_MAX))
         if not size.isdecimal() or len(size) > 10 or not int(size):
             raise CatalogError(f"pageSize is {size[:20]!r}; use a positive number")
-        found, last = list[object](), ""
+        found, last, size_bytes = list[object](), "", 0
         async for position, item in items:
             if len(found) == min(int(size), UNPAGED_MAX):
                 return json_answer(200, {field: found, "next-page-token": base64.b16encode(last.encode()).decode()})
-            found.append(item)
+            found.append(msgspec.Raw(encoded := msgspec.json.encode(item)))
+            size_bytes += len(encoded) + LISTED_BYTES
+            await reserve("result", size_bytes)
             last = position
         return json_answer(200, {field: found, "next-page-token": None})
 

@@ -1,21 +1,24 @@
 """Commits: to a table, to a view, or to several tables at once. Metadata is in the bucket before a commit names it."""
 
-import asyncio
 import re
 import uuid
+from collections.abc import Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
 import msgspec
+import structlog
 from msgspec.structs import replace
 
+from impl.api.encryption.envelope import Method
 from impl.api.http.exchange import Answer, json_answer
 from impl.api.iceberg.catalog.entries import Entry, dotted
-from impl.api.iceberg.catalog.files import METADATA_BYTES_MAX, Files
+from impl.api.iceberg.catalog.files import Files
+from impl.api.iceberg.catalog.job_files import JobFiles
 from impl.api.iceberg.catalog.resources import Resource
 from impl.api.iceberg.catalog.store import Transaction
 from impl.api.iceberg.errors import AlreadyExists, CatalogError, Forbidden, NoSuchNamespace
-from impl.api.iceberg.formats import rebase, tables, views
+from impl.api.iceberg.formats import jobs, rebase, tables
 from impl.api.iceberg.formats.tables import Change, Json
 from impl.api.iceberg.operations.call import NO_CONTENT, TABLE, VIEW, Call, Identifier, operation
 from impl.errors import AmberioError, OutcomeUnknown
@@ -23,13 +26,19 @@ from impl.errors import AmberioError, OutcomeUnknown
 TABLES_AT_ONCE_MAX: Final = 100
 _VERSION: Final = re.compile(r"/(\d{1,18})-[^/]*\.metadata\.json$")
 
+log = structlog.get_logger(__name__)
+
 
 class Version(NamedTuple):
-    """A metadata file. `totals` are for the metrics, where they are at hand."""
+    """A metadata file. `totals` are for the metrics, where they are at hand.
+
+    `obsolete` are earlier metadata files, to be deleted once this one is committed.
+    """
 
     location: str
     content: bytes
     totals: dict[str, int] | None = None
+    obsolete: Sequence[Files] = ()
 
     @property
     def fields(self) -> Json:
@@ -55,7 +64,7 @@ async def update_table(call: Call) -> Answer:
             version = await current(await call.resource())
         except AmberioError as error:  # any other error would tell the client that its commit had failed
             raise OutcomeUnknown(f"the commit was applied, but its result cannot be read now: {error}") from None
-    observe(resource, version)
+    await after_commit(resource, version)
     return json_answer(200, version.fields)
 
 
@@ -74,58 +83,55 @@ async def commit_transaction(call: Call) -> Answer:
     named = [(_admitted(await call.find("table", change.identifier.whole), change), change) for change in changes]
 
     async def apply_all(transaction: Transaction[Entry]) -> list[tuple[Resource, Version]]:
-        """Keeps only the totals: the metadata of all tables together may be gigabytes."""
+        """Drops the contents: the metadata of all tables together may be gigabytes."""
         return [(table, (await apply(table, change, transaction))._replace(content=b"")) for table, change in named]
 
     for table, version in await call.change(min(table.path for table, _ in named), apply_all) or ():
-        observe(table, version)
+        await after_commit(table, version)
     return NO_CONTENT
 
 
-def observe(table: Resource, version: Version) -> None:
-    """Let the metrics show a version that was committed."""
+async def after_commit(table: Resource, version: Version) -> None:
+    """Update the metrics, and delete the obsolete files. Never raises: the commit has succeeded."""
     if version.totals is not None:
         table.warehouse.catalog.metrics.observe(table.label, version.totals)
+    for file in version.obsolete:
+        try:
+            await file.delete(file.directory)
+        except AmberioError as error:
+            log.warning("an old metadata file was not deleted", location=file.directory, reason=str(error))
 
 
 async def current(resource: Resource) -> Version:
     """The current metadata, unfiltered. Raises AccessDenied, Forbidden, NoSuchTable, NoSuchView."""
-    files, location = await resource.files(f"Load{resource.kind.title()}"), resource.entry.metadata_location
-    if resource.filters:
-        raise Forbidden(f"a data filter applies to the caller in {resource.label}")
-    return await read_version(files.at(location), location)
+    return await read_version(await resource.metadata_file(), resource.entry.metadata_location)
 
 
 async def read_version(files: Files, location: str) -> Version:
     """A metadata file. Writers can replace it, and it is pasted into answers, so it must be one JSON value."""
     content = await files.read(location)
     with tables.refusing(f"{location} is not JSON"):
-        return Version(location, bytes(msgspec.json.decode(content, type=msgspec.Raw)))
+        msgspec.json.decode(content, type=msgspec.Raw)
+    return Version(location, content)
 
 
 async def apply(named: Resource, change: Change, transaction: Transaction[Entry]) -> Version:
     """Add a commit to a transaction, and write its metadata. Raises CommitFailed if a requirement does not hold."""
     resource = _admitted(await named.within(transaction), change)
-    now_ms, action = resource.warehouse.catalog.clock.now_ms(), f"Update{resource.kind.title()}"
+    catalog, action = resource.warehouse.catalog, f"Update{resource.kind.title()}"
+    now_ms = catalog.clock.now_ms()
     if change.creates and resource.kind == "table" and (resource.found is None or resource.found.kind == "view"):
-        return await _create_staged(
-            resource, await asyncio.to_thread(tables.committed, change, {}, "", now_ms), transaction
-        )
-    before = await current(resource)
-    base = tables.decode(before.content)
-    if not change.all("set-location") and str(base.get("location")).rstrip("/") != resource.entry.location:
-        raise CatalogError(f"{before.location} was altered: its location is not {resource.entry.location}; set one")
-    if tables.is_applied(change, base):
-        return before
-    if _rebases(resource, base):
-        change = await _rebased(await resource.files(action), change, base, transaction)
-    committed = tables.committed if resource.kind == "table" else views.committed
-    metadata = await asyncio.to_thread(committed, change, base, before.location, now_ms)
-    if not change.updates:
-        return before
-    if (location := metadata["location"].rstrip("/")) != resource.entry.location:
-        resource = resource.having(relocated(resource, resource.entry, location))
-    return await publish(resource, action, metadata, transaction)
+        first = await catalog.run(partial(jobs.create_staged, change, now_ms), JobFiles())
+        return await _create_staged(resource, first, transaction)
+    files, entry = await resource.job_files("CreateTable" if change.creates else action), resource.entry
+    transaction.undo.append(files.discard)
+    rebased_list = f"{entry.location}/metadata/snap-rebased-{catalog.random.token()}.avro"
+    commit = jobs.Commit(entry, change, now_ms, _rebases_by_default(resource), rebased_list)
+    if (metadata := await catalog.run(partial(jobs.commit, commit), files)) is None:
+        return await current(resource)
+    if metadata.directory != entry.location:
+        resource = resource.having(relocated(resource, entry, metadata.directory))
+    return await publish(resource, action, metadata, transaction, files.encryption)
 
 
 def relocated(resource: Resource, entry: Entry, location: str) -> Entry:
@@ -135,17 +141,24 @@ def relocated(resource: Resource, entry: Entry, location: str) -> Entry:
     return replace(entry, location=location, is_managed=resource.warehouse.is_owner, schedule=None)
 
 
-async def publish(resource: Resource, action: str, metadata: Json, transaction: Transaction[Entry]) -> Version:
-    """Write a new metadata file, and have the entry name it. Spec: Begin, which must follow the entry's Read."""
-    files, entry, content = await resource.files(action), resource.entry, msgspec.json.encode(metadata)
-    if len(content) > METADATA_BYTES_MAX:
-        raise CatalogError(f"the metadata would have {len(content)} bytes, of {METADATA_BYTES_MAX}; expire snapshots")
+async def publish(
+    resource: Resource,
+    action: str,
+    metadata: jobs.Metadata,
+    transaction: Transaction[Entry],
+    source: Method | None = None,
+) -> Version:
+    """Write a new metadata file, and have the entry name it. Spec: Begin, which must follow the entry's Read.
+
+    `source` is the encryption of the file that it replaces.
+    """
+    files, entry = await resource.files(action), resource.entry
     number = int(found[1]) + 1 if (found := _VERSION.search(entry.metadata_location)) else 0
     location = f"{entry.location}/metadata/{number:05}-{uuid.UUID(files.objects.random.token())}.metadata.json"
-    await files.write(location, content)
+    await files.write(location, metadata.content, source)
     transaction.undo.append(partial(files.delete, location))
     transaction.put(resource.path, replace(entry, metadata_location=location))
-    return Version(location, content, tables.totals(metadata) if resource.kind == "table" else None)
+    return Version(location, metadata.content, metadata.totals, [files.at(each) for each in metadata.obsolete])
 
 
 async def claim(resource: Resource, transaction: Transaction[Entry]) -> None:
@@ -175,9 +188,9 @@ def _admitted(resource: Resource, change: Change) -> Resource:
     return resource.require(("Create" if change.creates else "Update") + resource.kind.title())
 
 
-async def _create_staged(table: Resource, metadata: Json, transaction: Transaction[Entry]) -> Version:
+async def _create_staged(table: Resource, metadata: jobs.Metadata, transaction: Transaction[Entry]) -> Version:
     await claim(table, transaction)
-    location = metadata["location"].rstrip("/")
+    location = metadata.directory
     table.check_prefixes(location)
     entry, staged = (
         Entry("table", location=location, is_managed=True),
@@ -190,17 +203,7 @@ async def _create_staged(table: Resource, metadata: Json, transaction: Transacti
     return await publish(table.having(entry), "CreateTable", metadata, transaction)
 
 
-def _rebases(table: Resource, base: Json) -> bool:
-    """The table's property decides, or else that of the nearest namespace that has it."""
-    for properties in (base.get("properties", {}), *(entry.properties for entry in reversed(table.ancestors))):
-        if rebase.PROPERTY in properties:
-            return str(properties[rebase.PROPERTY]).lower() == "true"
-    return False
-
-
-async def _rebased(files: Files, change: Change, base: Json, transaction: Transaction[Entry]) -> Change:
-    location = f"{files.directory}/metadata/snap-rebased-{files.objects.random.token()}.avro"
-    if (moved := await rebase.rebased(change, base, files, location)) is None:
-        return change
-    transaction.undo.append(partial(files.delete, location))
-    return moved
+def _rebases_by_default(table: Resource) -> bool:
+    """The nearest namespace that has the property decides."""
+    values = [entry.properties[rebase.PROPERTY] for entry in table.ancestors if rebase.PROPERTY in entry.properties]
+    return bool(values) and values[-1].lower() == "true"

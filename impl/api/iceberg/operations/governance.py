@@ -2,6 +2,7 @@
 
 import dataclasses
 from collections.abc import Callable
+from functools import partial
 from typing import Annotated, Any, Final
 
 import msgspec
@@ -15,12 +16,11 @@ from impl.api.http.exchange import Answer, json_answer
 from impl.api.iceberg.catalog import policies
 from impl.api.iceberg.catalog.entries import Count, DataFilter, Document, Entry, Kind, Name, checked
 from impl.api.iceberg.catalog.files import key_of
+from impl.api.iceberg.catalog.job_files import JobFiles
 from impl.api.iceberg.catalog.resources import Resource
 from impl.api.iceberg.errors import CatalogError, Forbidden, NoSuchFile
-from impl.api.iceberg.formats import tables
-from impl.api.iceberg.formats.scans import field_ids
+from impl.api.iceberg.formats import jobs
 from impl.api.iceberg.operations.call import NAMESPACE, NO_CONTENT, TABLE, VIEW, Call, operation
-from impl.api.iceberg.operations.commits import current
 
 FILTERS_MAX: Final = 50
 _Short = Annotated[str, msgspec.Meta(max_length=256)]
@@ -184,21 +184,19 @@ async def put_encryption_policy(call: Call) -> Answer:
 @operation("POST", TABLE + "/data-filters")
 async def create_data_filter(call: Call) -> Answer:
     """Hide rows or columns from some principals. Columns that are added later are hidden, too."""
-    from impl.api.iceberg.formats.rewriting import row_filter  # late: it imports most of pyarrow
-
     table, asked = (await call.resource()).require("PutDataFilter"), call.body(_Filter)
     policies.parse(policies.of_role("TableReader", asked.principals), "the filter")
     if group := next((name for name in asked.principals if ":group/" in name), None):
         raise CatalogError(f"{group[:200]} is a group, which is not a principal; name its users, or their account")
-    schema = tables.parsed(tables.with_snapshots(tables.decode((await current(table)).content), set())).schema()
-    names = tuple(field.name for field in schema.fields)
+    file = await table.metadata_file()
+    names, ids = await call.catalog.run(partial(jobs.check_filter, file.directory, asked.row_filter), JobFiles(file))
     allowed = names if asked.allowed_columns is None else asked.allowed_columns
-    columns = tuple(name for name in allowed if name not in asked.excluded_columns)
-    if not columns or not {*allowed, *asked.excluded_columns} <= set(names):
+    excluded = set(asked.excluded_columns)
+    columns = tuple(name for name in allowed if name not in excluded)
+    if not columns or not {*allowed, *excluded} <= set(names):
         raise CatalogError(f"a filter must leave a column, and name only these: {', '.join(names)[:500]}")
-    await call.catalog.in_thread(lambda: row_filter(asked.row_filter, schema))
     whom = tuple(map(normalised, asked.principals))
-    new = DataFilter(call.catalog.random.token()[:16], whom, columns, asked.row_filter, field_ids(schema))
+    new = DataFilter(call.catalog.random.token()[:16], whom, columns, asked.row_filter, ids)
 
     def added(entry: Entry) -> Entry:
         if len(entry.filters) >= FILTERS_MAX:

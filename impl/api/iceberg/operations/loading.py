@@ -6,6 +6,7 @@ All of it goes through `visible`. For a caller whom a data filter names, that is
 import hashlib
 import re
 from contextlib import suppress
+from functools import partial
 from typing import Final
 from urllib.parse import quote
 
@@ -14,10 +15,10 @@ import msgspec
 from impl.api.http.exchange import Answer, json_answer
 from impl.api.iceberg.catalog.entries import SEPARATOR, Entry
 from impl.api.iceberg.catalog.files import Files
+from impl.api.iceberg.catalog.job_files import JobFiles
 from impl.api.iceberg.catalog.resources import Resource
 from impl.api.iceberg.errors import Forbidden, NoSuchFile
-from impl.api.iceberg.formats import scans, tables
-from impl.api.iceberg.formats.file_io import BucketIO
+from impl.api.iceberg.formats import jobs
 from impl.api.iceberg.formats.tables import Json
 from impl.api.iceberg.operations import delegation
 from impl.api.iceberg.operations.call import NO_CONTENT, TABLE, VIEW, Call, operation
@@ -35,12 +36,11 @@ async def load(call: Call) -> Answer:
     files.at(location).require("s3:GetObject", location)
     if (etag := _etag(call, location)) in (call.request.header(b"if-none-match") or ""):
         return Answer(304, (("ETag", etag),))
-    version = await read_version(files.at(location), location)
     if call.query.get("snapshots") == "refs" and resource.kind == "table":
-        whole = tables.decode(version.content)
-        version = Version(
-            location, msgspec.json.encode(whole | {"snapshots": tables.with_snapshots(whole, set())["snapshots"]})
-        )
+        job = partial(jobs.only_referenced_snapshots, location)
+        version = Version(location, await call.catalog.run(job, JobFiles(files.at(location))))
+    else:
+        version = await read_version(files.at(location), location)
     return await loaded(call, resource, files, version)
 
 
@@ -67,9 +67,8 @@ async def sign_request(call: Call) -> Answer:
 async def plan_table_scan(call: Call) -> Answer:
     """All files that a scan must read, in this one answer."""
     files, location = await visible(await call.resource())
-    metadata, io, asked = tables.decode(await files.at(location).read(location)), BucketIO(files), call.body(Json)
-    tasks = await call.catalog.in_thread(lambda: scans.planned(scans.Table(metadata, io), asked))
-    return json_answer(200, {"status": "completed", "plan-id": call.request.request_id, **tasks})
+    job = partial(jobs.plan_scan, location, call.body(Json), call.request.request_id)
+    return json_answer(200, msgspec.Raw(await call.catalog.run(job, JobFiles(files.at(location), files))))
 
 
 @operation("DELETE", TABLE + "/plan/{plan-id}")
@@ -101,7 +100,9 @@ async def visible(resource: Resource) -> tuple[Files, str]:
         with suppress(NoSuchFile):
             await copy.open(location)
             return copy, location
-        await copy.write(location, msgspec.json.encode(await _filter(resource, files, copy)))
+        job = partial(jobs.write_filtered, entry.metadata_location, resource.filters, copy.directory)
+        both = JobFiles(files.at(entry.metadata_location), copy, files)
+        await both.write(location, await resource.warehouse.catalog.run(job, both, is_long=True))
     return copy, location
 
 
@@ -121,16 +122,6 @@ async def loaded(call: Call, resource: Resource, files: Files, version: Version)
         url = f"v1/{files.bucket.name}{TABLE.format(namespace=namespace, table=table)}/sign"
         access = {"config": delegation.REMOTE_SIGNING | {"s3.signer.endpoint": url}}
     return json_answer(200, version.fields | access, (("ETag", _etag(call, version.location)), delegation.NO_STORE))
-
-
-async def _filter(table: Resource, files: Files, copy: Files) -> Json:
-    from impl.api.iceberg.formats.rewriting import filtered  # late: it imports most of pyarrow
-
-    location, source, target = table.entry.metadata_location, BucketIO(files), BucketIO(copy)
-    metadata = tables.decode(await files.at(location).read(location))
-    return await table.warehouse.catalog.in_thread(
-        lambda: filtered(scans.Table(metadata, source), table.filters, target, copy.directory)
-    )
 
 
 def _stored(call: Call, files: Files, config: dict[str, str]) -> Json:

@@ -1,8 +1,8 @@
 """Lists, creates, registers, renames and drops the members of namespaces: tables and views, which behave alike."""
 
-import asyncio
 import uuid
 from collections.abc import AsyncIterator, Awaitable, Callable
+from functools import partial
 
 import msgspec
 from msgspec.structs import replace
@@ -10,10 +10,11 @@ from msgspec.structs import replace
 from impl.api.http.exchange import Answer
 from impl.api.iceberg.catalog.entries import Entry, Kind, dotted
 from impl.api.iceberg.catalog.files import Files
+from impl.api.iceberg.catalog.job_files import JobFiles
 from impl.api.iceberg.catalog.resources import Resource
 from impl.api.iceberg.catalog.store import Transaction
 from impl.api.iceberg.errors import AlreadyExists, CatalogError
-from impl.api.iceberg.formats import tables, views
+from impl.api.iceberg.formats import jobs
 from impl.api.iceberg.formats.tables import Json
 from impl.api.iceberg.operations.call import NAMESPACE, NO_CONTENT, TABLE, VIEW, Call, Identifier, operation
 from impl.api.iceberg.operations.commits import (
@@ -80,13 +81,14 @@ async def create(call: Call) -> Answer:
     if asked.location:
         entry = relocated(named, entry, asked.location.rstrip("/"))
     named.check_prefixes(entry.location)
-    created, unique = tables.created if kind == "table" else views.created, uuid.UUID(catalog.random.token(), version=4)
-    metadata = await asyncio.to_thread(created, call.body(Json), entry.location, unique, catalog.clock.now_ms())
+    unique = uuid.UUID(catalog.random.token(), version=4)
+    job = partial(jobs.create, kind, call.body(Json), entry.location, unique, catalog.clock.now_ms())
+    metadata = await catalog.run(job, JobFiles())
     new = named.having(entry)
     if asked.stage_create and kind == "table":
         check_free(named)
         await _stage(call, new)
-        return await loaded(call, new, await new.files(action), Version("", msgspec.json.encode(metadata)))
+        return await loaded(call, new, await new.files(action), Version("", metadata.content))
 
     async def add(transaction: Transaction[Entry]) -> Version:
         await claim(new, transaction)
@@ -101,10 +103,10 @@ async def register(call: Call) -> Answer:
     kind, asked = _kind(call), call.body(_Existing)
     named = (await call.find(kind, (*call.namespace, asked.name))).require(f"Create{kind.title()}")
     named.check_choice(asked.metadata_location, call.namespace)
-    version = await read_version(call.warehouse.own_files(asked.metadata_location), asked.metadata_location)
-    metadata = tables.decode(version.content)
-    await asyncio.to_thread(tables.parsed if kind == "table" else views.parsed, metadata)
-    named.check_choice(location := metadata["location"].rstrip("/"), call.namespace)
+    file = call.warehouse.own_files(asked.metadata_location)
+    location = await call.catalog.run(partial(jobs.validate, kind, asked.metadata_location), JobFiles(file))
+    version = await read_version(file, asked.metadata_location)
+    named.check_choice(location, call.namespace)
     named.check_prefixes(location)
     _check_home(version.location, location)
     entry = Entry(kind, version.location, location, call.warehouse.is_owner)

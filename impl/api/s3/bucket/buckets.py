@@ -49,10 +49,12 @@ _ABSENT: Final = Condition("absent")
 class Buckets:
     """The buckets of the cluster, and the operations on them."""
 
-    def __init__(self, node: ObjectNode, clock: Clock, region: str, keys: KeyRing, writers: Writers) -> None:
+    def __init__(
+        self, node: ObjectNode, clock: Clock, region: str, keys: KeyRing, writers: Writers, *, quotas: Quotas
+    ) -> None:
         self.writers = writers
         self.guard = BucketGuard(node)
-        self.quotas = Quotas(node, clock)
+        self.quotas = quotas
         self.changes = PathQueues()
         self._node = node
         self._clock = clock

@@ -94,8 +94,8 @@ class Objects:
             whole = await body.read_all(inline_bytes_max)
             if len(whole) == body.announced_bytes:
                 return Stored(whole, (), len(whole), body.md5)
-        await self._buckets.quotas.reserve(call.found, call.path, body.size_bytes or 0)  # before the bytes take space
-        stored = await self.keys.encryption.store(call.path, body, call.data_key, inline_bytes_max)
+        admitted = await self._buckets.quotas.admit(call.found, call.path, body)
+        stored = await self.keys.encryption.store(call.path, admitted, call.data_key, inline_bytes_max)
         return msgspec.structs.replace(stored, etag=body.md5)
 
     async def write(

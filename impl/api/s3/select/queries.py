@@ -1,21 +1,14 @@
-"""The operation SelectObjectContent: streams an object through a child process, and answers with an event stream.
+"""The operation SelectObjectContent: streams an object through a worker process, and answers with an event stream.
 
 A client chooses both the query and the data, so neither may use the node's event loop or memory. Plaintext stays in
-pipes, and never reaches a disk.
+sockets, and never reaches a disk.
 """
 
-import asyncio
-import os
 import struct
-import sys
-import threading
-from collections.abc import AsyncGenerator, Iterator
-from contextlib import aclosing, suppress
+from collections.abc import Iterator
 from importlib.util import find_spec
 from typing import Final
 from zlib import crc32
-
-import msgspec
 
 from impl.api.encryption.streams import Content
 from impl.api.http.exchange import Answer
@@ -23,14 +16,12 @@ from impl.api.node_face import ObjectNode
 from impl.api.s3 import documents
 from impl.api.s3.call import Call
 from impl.api.s3.object.objects import Objects
-from impl.api.s3.select.request import QUERY_S_MAX, Ending, Job, SelectObjectContentRequest
+from impl.api.s3.select.request import Ending, Job, SelectObjectContentRequest
 from impl.api.s3.wire.errors import InvalidQuery, NotImplementedByS3
-from impl.errors import InternalError, Overloaded
+from impl.errors import JobLimitExceeded
+from impl.workers.pool import Workers
 
-QUERIES_MAX: Final = 4
-"""Queries that run, or whose results are being sent, at once."""
 EVENT_BYTES: Final = 256 * 1024
-_SLOTS: Final = threading.BoundedSemaphore(QUERIES_MAX)
 _STRING: Final = 7
 """The type of a header's value in an event."""
 
@@ -38,7 +29,8 @@ _STRING: Final = 7
 class Queries:
     """The handler of SelectObjectContent."""
 
-    def __init__(self, node: ObjectNode, objects: Objects) -> None:
+    def __init__(self, node: ObjectNode, objects: Objects, workers: Workers | None) -> None:
+        self._workers = workers
         self._node = node
         self._objects = objects
 
@@ -49,69 +41,18 @@ class Queries:
         for module in ("sqlglot",) if request.input_serialization.parquet is None else ("sqlglot", "pyarrow"):
             if find_spec(module) is None:
                 raise NotImplementedByS3(f"This server has no {module}: pip install 'amberio[select]'")
+        if self._workers is None:
+            raise NotImplementedByS3("This server has no worker processes.")
         content = Content(self._node, call.path, head, await self._objects.keys.of(call, head))
-        events: list[bytes] = []
-        sending = _answering(request, content, events)
-        await anext(sending)
-        return Answer(200, (("Content-Type", "application/octet-stream"),), sending, sum(map(len, events)))
+        try:
+            ending, records = await self._workers.run(Job(request, head.size_bytes), content)
+        except JobLimitExceeded as error:
+            raise InvalidQuery(f"The query is too large: {error}, for example with ScanRange.") from None
+        events = b"".join(_events(request, ending, records))
+        return Answer(200, (("Content-Type", "application/octet-stream"),), events, len(events))
 
 
-async def _answering(
-    request: SelectObjectContentRequest, content: Content, events: list[bytes]
-) -> AsyncGenerator[bytes, None]:
-    """Fills `events` and pauses; then yields them. It holds its slot until the client has them, or is gone."""
-    if not _SLOTS.acquire(blocking=False):
-        raise Overloaded(f"this node already runs {QUERIES_MAX} queries; try again")
-    try:
-        events += _events(request, await _run(request, content))
-        yield b""
-        for event in events:
-            yield event
-    finally:
-        _SLOTS.release()
-
-
-async def _run(request: SelectObjectContentRequest, content: Content) -> bytes:
-    """The child's output. Its environment has none of the node's secrets."""
-    child = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-P", "-m", "impl.api.s3.select.child"),
-        stdin=asyncio.subprocess.PIPE,
-        stdout=asyncio.subprocess.PIPE,
-        stderr=asyncio.subprocess.DEVNULL,  # a traceback might quote plaintext
-        env={"PYTHONPATH": os.pathsep.join(sys.path), "LD_LIBRARY_PATH": os.environ.get("LD_LIBRARY_PATH", "")},
-    )
-    assert child.stdin is not None and child.stdout is not None
-    try:
-        async with asyncio.timeout(QUERY_S_MAX):
-            await _feed(child.stdin, Job(request, content.head.size_bytes), content)
-            output = await child.stdout.read()
-            if code := await child.wait():
-                raise InternalError(f"the process of a query ended with {code}")
-            return output
-    except TimeoutError:
-        raise InvalidQuery(f"The query took more than {QUERY_S_MAX} s; use ScanRange, or read the object.") from None
-    finally:
-        with suppress(ProcessLookupError):
-            child.kill()
-        child.stdin.close()
-
-
-async def _feed(pipe: asyncio.StreamWriter, job: Job, content: Content) -> None:
-    """The child closes the pipe before it writes its result, which may be early."""
-    with suppress(ConnectionError):
-        pipe.write(msgspec.json.encode(job) + b"\n")
-        async with aclosing(content.pieces(0, job.size_bytes)) as pieces:
-            async for piece in pieces:
-                if pipe.is_closing():
-                    return
-                pipe.write(piece)
-                await pipe.drain()
-        pipe.close()
-
-
-def _events(request: SelectObjectContentRequest, output: bytes) -> Iterator[bytes]:
-    line, _, records = output.partition(b"\n")
-    ending = msgspec.json.decode(line, type=Ending)
+def _events(request: SelectObjectContentRequest, ending: Ending, records: bytes) -> Iterator[bytes]:
     if ending.fault:
         raise InvalidQuery(ending.fault)
     start = 0

@@ -1,13 +1,14 @@
-"""The document of a SelectObjectContent request, and how a query ends. The node and its child share these."""
+"""The document of a SelectObjectContent request, and how a query ends. The node and its workers share these."""
 
-from typing import Annotated, Final, Literal
+from typing import TYPE_CHECKING, Annotated, Final, Literal
 
 import msgspec
 from msgspec import Meta
 
+if TYPE_CHECKING:
+    from impl.api.encryption.streams import Content
+
 RESULT_BYTES_MAX: Final = 32 * 1024 * 1024
-QUERY_S_MAX: Final = 50
-"""Less than the 60 s that SDKs wait for the first byte of an answer."""
 
 Character = Annotated[str, Meta(max_length=1)]
 Delimiter = Annotated[str, Meta(max_length=2)]
@@ -105,14 +106,20 @@ class SelectObjectContentRequest(msgspec.Struct, rename="pascal"):
 
 
 class Job(msgspec.Struct):
-    """The first line of the child's input. The object follows."""
+    """A query, and the size of its object."""
 
     request: SelectObjectContentRequest
     size_bytes: int
 
+    async def __call__(self, content: "Content") -> "tuple[Ending, bytes]":
+        """Run the query, in a worker."""
+        from impl.api.s3.select.job import run_on_object  # late: the node does without the SQL parser
+
+        return run_on_object(self, content)
+
 
 class Ending(msgspec.Struct):
-    """The first line of the child's output. Unless there is a `fault`, the result follows."""
+    """How a query ended. If there is a `fault`, there is no result."""
 
     fault: str = ""
     scanned_bytes: int = 0

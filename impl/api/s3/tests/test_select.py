@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.api.s3.select import child
+from impl.api.s3.select.job import run
 from impl.api.s3.select.request import Job, SelectObjectContentRequest
 
 CSV = b'# staff\nName,age,since\nAnn,31,2020-03-01T\n"Bob, Jr.",9,2024-01-05T10:00Z\r\nCy_,,2019-01-01T\n'
@@ -25,7 +25,7 @@ def select(sql: str, body: bytes, read_as: dict[str, Any], **more: Any) -> str:
     fields = {"Expression": sql, "ExpressionType": "SQL", "InputSerialization": read_as}
     fields["OutputSerialization"] = {"CSV" if "CSV" in read_as else "JSON": {}}
     job = Job(msgspec.convert(fields | more, SelectObjectContentRequest), len(body))
-    ending, result = child.run(job, io.BytesIO(body))
+    ending, result = run(job, io.BytesIO(body))
     return f"fault: {ending.fault}" if ending.fault else result.decode()
 
 

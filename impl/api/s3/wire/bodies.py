@@ -14,6 +14,7 @@ from impl.api.s3.wire.chunked import ChunkDecoder, decoder_for
 from impl.api.s3.wire.errors import EntityTooLarge, MaxMessageLengthExceeded, MissingContentLength
 from impl.api.s3.wire.form_upload import FormFile
 from impl.errors import AmberioError
+from impl.request_scope import reserve
 
 HASHED_AT_ONCE_BYTES: Final = 1024 * 1024
 """How much is hashed at a time on a thread, while the next bytes are being received."""
@@ -98,12 +99,14 @@ class CheckedBody:
         return piece
 
     async def read_all(self, bytes_max: int) -> bytes:
-        """The whole body. Raises MaxMessageLengthExceeded above `bytes_max`."""
+        """The whole body. Raises MaxMessageLengthExceeded above `bytes_max`, and Overloaded."""
         if self.announced_bytes > bytes_max:
             raise MaxMessageLengthExceeded(MaxMessageLengthBytes=bytes_max)
+        await reserve("body", 2 * self.announced_bytes)  # and what is parsed from it
         pieces = []
         while piece := await self.read():
             pieces.append(piece)
+            pieces = _joined(pieces)
         return b"".join(pieces)
 
     def check_size(self, bytes_max: int) -> None:

@@ -1,4 +1,4 @@
-"""Memory for bodies in transit, shared by all requests, so that no client can take it all.
+"""Memory, or any other counted resource, that all requests share, so that no client can take it all.
 
 A slow client must not decide how long others wait. So a request for more than is free waits for a bounded time, and the
 client that holds the least is served first. Meanwhile, holders are asked to release memory that only waits for their
@@ -7,7 +7,8 @@ it has.
 """
 
 import asyncio
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Iterator
 from typing import Final
 
 from impl.client import CLIENT, Client
@@ -18,32 +19,42 @@ PATIENCE_S: Final = 0.05
 
 
 class Loan:
-    """One holder's share of a Room. `recall` asks for it back, and returns whether it will be released soon."""
+    """One holder's share of a Budget. `recall` asks for it back, and returns whether it will be released soon.
 
-    def __init__(self, room: "Room", client: Client, recall: Callable[[], bool]) -> None:
+    `is_stalled`: has the holder's client stopped sending or reading?
+    """
+
+    def __init__(
+        self,
+        budget: "Budget",
+        client: Client,
+        recall: Callable[[], bool],
+        is_stalled: Callable[[], bool] = lambda: False,
+    ) -> None:
+        self.is_stalled = is_stalled
         self.size_bytes = 0
         self.client = client
         self.recall = recall
-        self._room = room
+        self._budget = budget
 
     async def take(self, size_bytes: int, wait_s: float) -> None:
         """Take this many more bytes. Raises Overloaded if they do not become free within `wait_s`."""
-        if not self._room.take_now(self, size_bytes):
-            await self._room.take(self, size_bytes, wait_s)
+        if not self._budget.take_now(self, size_bytes):
+            await self._budget.take(self, size_bytes, wait_s)
 
     def take_now(self, size_bytes: int) -> bool:
         """Take this many more bytes, if they are free and no other request waits; False if not."""
-        return self._room.take_now(self, size_bytes)
+        return self._budget.take_now(self, size_bytes)
 
     def hand_over(self) -> "Loan":
         """Move all of it to a new loan, which is released soon without being recalled."""
-        other = Loan(self._room, self.client, lambda: True)
-        self._room.move(self, other)
+        other = Loan(self._budget, self.client, lambda: True)
+        self._budget.move(self, other)
         return other
 
     def give_back(self) -> None:
         """Release all of it."""
-        self._room.give_back(self)
+        self._budget.give_back(self)
 
 
 class _Waiter:
@@ -53,8 +64,8 @@ class _Waiter:
         self.granted: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
 
-class Room:
-    """A limited amount of memory. `what` names its purpose in errors."""
+class Budget:
+    """A limited amount of memory. `what` names its unit and purpose in errors."""
 
     def __init__(self, bytes_max: int, what: str) -> None:
         self.held_bytes = 0
@@ -72,7 +83,7 @@ class Room:
 
     def take_now(self, loan: Loan, size_bytes: int) -> bool:
         """Lend this many bytes if no other request waits and they fit; False if not."""
-        if self._waiting or not self._fits(size_bytes):
+        if any(self._eligible()) or not self._fits(size_bytes) or not self._is_eligible(loan, size_bytes):
             return False
         self._lend(loan, size_bytes)
         return True
@@ -94,8 +105,8 @@ class Room:
             self._grant()
         if not waiter.granted.done():
             raise Overloaded(
-                f"{self.held_bytes} of the {self._bytes_max} bytes for {self._what} are in use, and none came free in "
-                f"{wait_s:g} s; slow down"
+                f"{self.held_bytes} of the {self._bytes_max} {self._what} are in use, and none came free for this "
+                f"client in {wait_s:g} s; slow down"
             )
 
     def move(self, loan: Loan, other: Loan) -> None:
@@ -111,6 +122,13 @@ class Room:
 
     def _fits(self, size_bytes: int) -> bool:
         return not self.held_bytes or self.held_bytes + size_bytes <= self._bytes_max
+
+    def _is_eligible(self, loan: Loan, size_bytes: int) -> bool:
+        """May this client have more at all? If not, its request holds up no other."""
+        return True
+
+    def _eligible(self) -> Iterator[_Waiter]:
+        return (waiter for waiter in self._waiting if self._is_eligible(waiter.loan, waiter.size_bytes))
 
     def _lend(self, loan: Loan, size_bytes: int) -> None:
         self._loans[loan] = None
@@ -130,8 +148,7 @@ class Room:
 
     def _grant(self) -> None:
         """Serve waiting requests, the client that holds the least first; smaller requests do not overtake it."""
-        while self._waiting:
-            first = min(self._waiting, key=self._share)
+        while first := min(self._eligible(), key=self._share, default=None):
             if not self._fits(first.size_bytes):
                 return
             self._waiting.remove(first)
@@ -148,10 +165,14 @@ class Room:
             asyncio.get_running_loop().call_later(PATIENCE_S, self._recall)
 
     def _recall(self) -> None:
-        """Ask for as much back as requests wait for, the largest loans first; repeat while any request waits."""
         self._is_recalling = False
-        if not self._waiting:
-            return
+        if self._waiting:
+            self._recall_loans()
+        if self._waiting:
+            self._recall_later()
+
+    def _recall_loans(self) -> None:
+        """Ask for as much back as requests wait for, the largest loans first."""
         wanted_bytes = sum(waiter.size_bytes for waiter in self._waiting)
         for loan in sorted(self._loans, key=lambda loan: -loan.size_bytes):
             if wanted_bytes <= 0:
@@ -159,5 +180,63 @@ class Room:
             size_bytes = loan.size_bytes
             if loan.recall():
                 wanted_bytes -= size_bytes
-        if self._waiting:
-            self._recall_later()
+
+
+class CappedBudget(Budget):
+    """A budget of which a principal holds at most `share`, and all anonymous clients together at most half.
+
+    The oldest loan of a principal may exceed the share, so that loans which grow in steps cannot deadlock. A recall
+    fails the holder's request, so it is made only for a principal that holds less, or if the holder is stalled.
+    """
+
+    def __init__(self, total: int, share: int, what: str) -> None:
+        super().__init__(total, what)
+        self.share = share
+        self._of_principal: dict[str, dict[Loan, None]] = {}
+        self._held_by: Counter[str] = Counter()
+
+    def charge(self, loan: Loan, size_bytes: int) -> bool:
+        """Set a loan to memory that is allocated already, without waiting. False, and no change, if that is too much.
+
+        The principal may reach twice its share. One that has no other loan is never refused.
+        """
+        others = self._held_by[loan.client.principal] - loan.size_bytes
+        if size_bytes > loan.size_bytes and others and (others >= 2 * self.share or self.held_bytes >= self._bytes_max):
+            return False
+        self._lend(loan, size_bytes - loan.size_bytes)
+        self._grant()
+        return True
+
+    def _change(self, loan: Loan, more_bytes: int) -> None:
+        super()._change(loan, more_bytes)
+        principal = loan.client.principal
+        self._held_by[principal] += more_bytes
+        self._of_principal.setdefault(principal, {})[loan] = None
+        if not loan.size_bytes:
+            del self._of_principal[principal][loan]
+        if not self._held_by[principal]:
+            del self._held_by[principal], self._of_principal[principal]
+
+    def _is_eligible(self, loan: Loan, size_bytes: int) -> bool:
+        anonymous = 0 if loan.client.account else self._of_account.get("", 0)
+        is_over_half = anonymous > loan.size_bytes and anonymous + size_bytes > self._bytes_max // 2
+        return not is_over_half and self._is_within_share(loan, size_bytes)
+
+    def _is_within_share(self, loan: Loan, size_bytes: int) -> bool:
+        principal = loan.client.principal
+        oldest = next(iter(self._of_principal.get(principal, ())), loan)
+        return loan is oldest or self._held_by[principal] + size_bytes <= self.share
+
+    def _recall_loans(self) -> None:
+        """Recall one loan for each principal that waits."""
+        richest_first = sorted(self._loans, key=lambda loan: -self._held_by[loan.client.principal])
+        for waiter in {each.loan.client.principal: each for each in reversed(self._waiting)}.values():
+            any(loan.recall() for loan in richest_first if self._yields_to(loan, waiter))
+
+    def _yields_to(self, loan: Loan, waiter: _Waiter) -> bool:
+        holder, wanting = loan.client, waiter.loan.client
+        if holder.principal == wanting.principal:
+            return loan.is_stalled()
+        if not self._is_within_share(waiter.loan, waiter.size_bytes) or (holder.account and not wanting.account):
+            return False
+        return self._held_by[holder.principal] > self._held_by[wanting.principal] + waiter.size_bytes

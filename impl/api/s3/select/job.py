@@ -1,23 +1,22 @@
-"""The process that runs one query: a `Job` and the object on its input, an `Ending` and the result on its output."""
+"""Runs one query, in a worker process."""
 
 import bz2
 import csv
 import gzip
 import io
-import os
 import re
-import resource
-import sys
 import zlib
-from typing import Any, Final
-
-import msgspec
+from typing import TYPE_CHECKING, Any, Final
 
 from impl.api.s3.select import formats
-from impl.api.s3.select.request import QUERY_S_MAX, RESULT_BYTES_MAX, Ending, Job, QueryFault
+from impl.api.s3.select.request import RESULT_BYTES_MAX, Ending, Job, QueryFault
 from impl.api.s3.select.statement import Statement
+from impl.model import PART_BYTES
+from impl.workers.child import blocking
 
-MEMORY_BYTES_MAX: Final = 512 * 1024 * 1024
+if TYPE_CHECKING:
+    from impl.api.encryption.streams import Content
+
 _OF_INPUT: Final = (
     ValueError, TypeError, ArithmeticError, RecursionError, EOFError, OSError, csv.Error, re.error, zlib.error,
 )  # fmt: skip
@@ -35,6 +34,22 @@ class _Counting(io.RawIOBase):
         return count
 
 
+class _Object(io.RawIOBase):
+    def __init__(self, content: "Content", size_bytes: int) -> None:
+        self._content = content
+        self._size_bytes = size_bytes
+        self._offset = 0
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        count = min(len(buffer), PART_BYTES, self._size_bytes - self._offset)
+        buffer[:count] = blocking(self._content.read(self._offset, self._offset + count))
+        self._offset += count
+        return count
+
+
 def run(job: Job, source: io.BufferedIOBase) -> tuple[Ending, bytes]:
     """How the query ended, and its result."""
     processed = scanned = _Counting(source)
@@ -47,8 +62,6 @@ def run(job: Job, source: io.BufferedIOBase) -> tuple[Ending, bytes]:
             result += write(row)
             if len(result) > RESULT_BYTES_MAX:
                 raise QueryFault(f"The result has more than {RESULT_BYTES_MAX} bytes; use ScanRange or LIMIT.")
-    except MemoryError:
-        return Ending(f"The query needs more than {MEMORY_BYTES_MAX} bytes of memory."), b""
     except QueryFault as fault:
         return Ending(str(fault)[:300]), b""
     except _OF_INPUT as error:
@@ -56,17 +69,6 @@ def run(job: Job, source: io.BufferedIOBase) -> tuple[Ending, bytes]:
     return Ending("", scanned.read_bytes, processed.read_bytes), bytes(result)
 
 
-def main() -> None:
-    """Run the job on standard input, within limits that hold even if the node is killed."""
-    os.closerange(3, os.sysconf("SC_OPEN_MAX"))  # uvloop passes on duplicates, which would keep the input open
-    limits = {resource.RLIMIT_DATA: MEMORY_BYTES_MAX, resource.RLIMIT_CPU: QUERY_S_MAX + 1, resource.RLIMIT_CORE: 0}
-    for kind, most in limits.items():
-        resource.setrlimit(kind, (most, most))
-    os.environ.update(ARROW_DEFAULT_MEMORY_POOL="system", OMP_NUM_THREADS="1")  # or their reserves exceed the limit
-    with open(sys.stdin.fileno(), "rb") as source:
-        ending, result = run(msgspec.json.decode(source.readline(), type=Job), source)
-    sys.stdout.buffer.writelines((msgspec.json.encode(ending), b"\n", result))
-
-
-if __name__ == "__main__":
-    main()
+def run_on_object(job: Job, content: "Content") -> tuple[Ending, bytes]:
+    """`run` in a worker, on an object of the node."""
+    return run(job, io.BufferedReader(_Object(content, job.size_bytes), PART_BYTES))
