@@ -1,8 +1,9 @@
 """How accounts and resources are named in policies, ACLs and answers. Pure."""
 
 import hashlib
-from functools import lru_cache
 from typing import Final
+
+from impl.memoize import memoize
 
 S3_ARN: Final = "arn:aws:s3:::"
 _OBJECTIO: Final = "arn:obio:"
@@ -13,7 +14,7 @@ def canonical_user_id(account: str) -> str:
     return hashlib.sha256(account.encode()).hexdigest()
 
 
-@lru_cache(maxsize=4096)
+@memoize()
 def account_id(account: str) -> str:
     """The id of an account in ARNs: 12 digits. It follows from the name, so the keys file need not have it."""
     return f"{int(canonical_user_id(account), 16) % 10**12:012d}"

@@ -6,10 +6,10 @@ Sources: AWS's Service Authorization Reference, and "AWS global condition contex
 
 import re
 from enum import Enum
-from functools import lru_cache
 from typing import Final, NamedTuple
 
 from impl.access.actions import ON_STORED, ON_VERSIONS
+from impl.memoize import memoize
 
 
 class KeyType(Enum):
@@ -227,7 +227,7 @@ def find(name: str) -> Key | None:
     return _FOREIGN
 
 
-@lru_cache(maxsize=4096)
+@memoize()
 def is_set_for(name: str, action: str) -> bool:
     """Whether a key can have a value when this action is checked."""
     key, action = find(name), action.lower()

@@ -1,7 +1,7 @@
 """A caller as the evaluator sees it: its names, its policies, and the limits on them. Pure."""
 
 from dataclasses import dataclass, field
-from functools import cached_property, lru_cache
+from functools import cached_property
 from typing import Final
 
 import msgspec
@@ -9,6 +9,7 @@ import msgspec
 from impl.access.arns import account_id, canonical_user_id, iam_arn, names_of_account
 from impl.access.policy import Policy
 from impl.access.policy_conditions import Context
+from impl.memoize import memoize
 
 BOUNDARY: Final = "permissions boundary"
 
@@ -87,7 +88,7 @@ def described(account: str, kind: str, arn: str, unique_id: str) -> Context:
     }
 
 
-@lru_cache(maxsize=16_384)
+@memoize()
 def of_account(account: str, access_key_id: str, is_root: bool = False) -> Principal:
     """The account itself, which AWS calls its root user."""
     arn = iam_arn(account, "root")

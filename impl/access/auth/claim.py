@@ -6,7 +6,6 @@ import re
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
-from functools import lru_cache
 from typing import Final
 from urllib.parse import unquote
 
@@ -23,6 +22,7 @@ from impl.access.errors import (
     InvalidRequest,
     S3Error,
 )
+from impl.memoize import memoize
 
 EXPIRES_S_MAX: Final = 7 * 24 * 3600
 CREDENTIAL_CHARACTERS_MAX: Final = 256
@@ -171,7 +171,7 @@ def read_credential(text: str, timestamp: str, wrong: type[S3Error]) -> tuple[st
     return access_key_id, scope
 
 
-@lru_cache(maxsize=4096)
+@memoize()
 def _split_credential(text: str) -> tuple[str, Scope, str]:
     """Access key id, scope, and what is wrong with it ("" if nothing)."""
     access_key_id, *scope = text.rsplit("/", 4)
@@ -189,7 +189,7 @@ def epoch_s(timestamp: str) -> int | None:
     return _epoch_s(timestamp) if len(timestamp) == 16 else None
 
 
-@lru_cache(maxsize=4096)
+@memoize()
 def _epoch_s(timestamp: str) -> int | None:
     match = _TIMESTAMP.fullmatch(timestamp)
     if match is None:

@@ -16,6 +16,7 @@ from impl.access.errors import InvalidRequest, MalformedPolicy
 from impl.access.policy.variables import expanded, literal
 from impl.access.policy.wildcards import PATTERN_CHARS_MAX, matches
 from impl.access.policy_conditions import Context
+from impl.memoize import memoize
 
 T = TypeVar("T")
 
@@ -174,7 +175,7 @@ def _moment_s(text: str) -> float | None:
         return None
 
 
-@lru_cache(maxsize=1024)
+@memoize()
 def _network(text: str) -> IPv4Network | IPv6Network | None:
     try:
         return ip_network(text, strict=False)
@@ -182,7 +183,7 @@ def _network(text: str) -> IPv4Network | IPv6Network | None:
         return None
 
 
-@lru_cache(maxsize=1024)
+@memoize()
 def address_of(text: str) -> IPv4Address | IPv6Address | None:
     """An IP address, as IPv4 if it is one mapped to IPv6; None if the text is none."""
     try:
@@ -193,7 +194,7 @@ def address_of(text: str) -> IPv4Address | IPv6Address | None:
     return mapped or address
 
 
-@lru_cache(maxsize=1024)
+@memoize()
 def _is_in_network(wanted: str, value: str) -> bool:
     network, address = _network(wanted), address_of(value)
     return network is not None and address is not None and address in network
@@ -202,7 +203,7 @@ def _is_in_network(wanted: str, value: str) -> bool:
 def _compared(read: Callable[[str], T | None], compare: Callable[[T, T], bool]) -> Callable[[str, str], bool]:
     """Build a test that compares a request's value with the policy's. It is false if a value cannot be parsed."""
     # a policy may compare thousands of its values with one of a request, for each key that the request names
-    read_wanted, read_value = lru_cache(maxsize=4096)(read), lru_cache(maxsize=8)(read)
+    read_wanted, read_value = memoize()(read), lru_cache(maxsize=8)(read)
 
     def test(wanted: str, value: str) -> bool:
         left, right = read_value(value), read_wanted(wanted)

@@ -8,7 +8,6 @@ import json
 import re
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
-from functools import lru_cache
 from typing import Any, Final, Literal, TypeVar
 
 import msgspec
@@ -22,6 +21,7 @@ from impl.access.policy.conditions import condition
 from impl.access.policy.statements import ALLOW, DENY, Pick, Policy, Principals, Statement, deny_all
 from impl.access.policy.variables import keys_in
 from impl.access.policy.wildcards import PATTERN_CHARS_MAX, matches, searched_chars
+from impl.memoize import memoize
 
 Text = TypeVar("Text", str, bytes)
 
@@ -72,7 +72,7 @@ class _Document(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fie
     id: str = ""
 
 
-@lru_cache(maxsize=256)
+@memoize()
 def parse(document: bytes, bucket: str) -> Policy:
     """Parse a bucket's policy; results are cached. Raises MalformedPolicy, which states the fault."""
 
@@ -88,7 +88,7 @@ def parse(document: bytes, bucket: str) -> Policy:
     return _policy(document, "the bucket's policy", checked, "s3")
 
 
-@lru_cache(maxsize=2048)
+@memoize(2 * 1024 * 1024)
 def parse_identity(document: str, label: str) -> Policy:
     """Like `parse`, for a policy of a user, group, role or session. It may name the actions of any service."""
 
@@ -102,7 +102,7 @@ def parse_identity(document: str, label: str) -> Policy:
     return _policy(document.encode(), label, checked, None)
 
 
-@lru_cache(maxsize=256)
+@memoize()
 def parse_trust(document: str, label: str) -> Policy:
     """Like `parse`, for the policy that says who may assume a role."""
 
@@ -281,7 +281,7 @@ def _check_action(action: str, resources: Sequence[str], bucket: str, is_any: bo
         raise MalformedPolicy(f"Action does not apply to any resource(s) in statement: {action[:200]}")
 
 
-@lru_cache(maxsize=1024)
+@memoize()
 def _kinds_of_action(pattern: str) -> tuple[bool, bool]:
     """Whether the pattern matches actions on buckets, and on objects."""
     on_buckets = any(matches(pattern, known.lower()) for known in ON_BUCKETS)

@@ -5,12 +5,12 @@ A variable's value is always literal. Otherwise a client could put `*` into a ta
 
 import re
 from collections.abc import Iterable, Iterator
-from functools import lru_cache
 from typing import Final
 
 from impl.access.errors import InvalidRequest, MalformedPolicy
 from impl.access.policy.wildcards import PATTERN_CHARS_MAX
 from impl.access.policy_conditions import Context
+from impl.memoize import memoize
 
 _VARIABLE: Final = re.compile(r"\$\{(?:(?P<escaped>[*?$])|(?P<key>[^{},$*?]+)(?:, *'(?P<default>[^'{}]*)')?)\}")
 
@@ -44,7 +44,7 @@ def expanded(texts: Iterable[str], context: Context, *, as_patterns: bool) -> It
             yield result
 
 
-@lru_cache(maxsize=4096)
+@memoize()
 def _template(text: str) -> tuple[str, tuple[tuple[str, str | None, str], ...]]:
     """The start of a text, and each variable's key, default and following text. An escape is a default with no key."""
     start, *rest = _VARIABLE.split(text)

@@ -6,10 +6,10 @@ This depends on nothing in the request, so no cache can hand a browser an answer
 """
 
 import re
-from functools import lru_cache
 from typing import Final
 
 from impl.api.http.exchange import Answer
+from impl.memoize import memoize
 
 SANDBOX: Final = (
     "Content-Security-Policy",
@@ -32,6 +32,6 @@ def sandboxed(answer: Answer) -> Answer:
     return Answer(answer.status, (*answer.headers, SANDBOX), answer.body, answer.length)
 
 
-@lru_cache(maxsize=256)
+@memoize()
 def _is_passive(content_type: str) -> bool:
     return _PASSIVE.fullmatch(content_type) is not None

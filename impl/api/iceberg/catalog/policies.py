@@ -1,7 +1,6 @@
 """The catalog's actions and roles, and how the policies of the levels of a name combine. Pure."""
 
 from collections.abc import Iterator, Sequence
-from functools import lru_cache
 from typing import Final
 
 import msgspec
@@ -10,6 +9,7 @@ from msgspec.structs import replace
 from impl.access.policy import Policy, or_deny_all
 from impl.access.policy.parser import parse_attached
 from impl.api.iceberg.catalog.entries import Entry, Name, dotted, slashed
+from impl.memoize import memoize
 
 ARN: Final = "arn:aws:iceberg:::"
 _BY_S3: Final = {
@@ -58,7 +58,7 @@ def documents(name: Name, levels: Sequence[Entry]) -> Iterator[tuple[str, str]]:
             yield level, of_role(role, principals)
 
 
-@lru_cache(maxsize=256)
+@memoize()
 def combined(applying: tuple[tuple[str, str], ...]) -> Policy | None:
     """The `documents` as one policy, so a denial at any level decides. One that is unreadable denies everything."""
     statements = [

@@ -55,7 +55,7 @@ class _Filter(Document, frozen=True):
 
 
 class _Question(Document, frozen=True):
-    principal: str
+    principal: Annotated[str, msgspec.Meta(max_length=2048)]
     action: str
     namespace: Name = ()
     table: str | None = None
