@@ -27,6 +27,8 @@ UPLOADS_START: Final = SYSTEM_START + "u/"
 """The prefix of registers of unfinished uploads."""
 UPLOAD_PARTS_START: Final = SYSTEM_START + "p/"
 """The prefix of registers that name the parts of an upload, in the slot of its object."""
+LOGS_START: Final = SYSTEM_START + "logs/"
+"""The prefix of registers that record the `log.name` of each log in which the cluster has had a bucket."""
 
 
 class Ballot(msgspec.Struct, frozen=True, order=True, array_like=True, gc=False):

@@ -18,7 +18,7 @@ app = group("Check and rotate master keys.")
 
 @command(app, "encryption status")
 def status(session: Session) -> None:
-    """List the master keys. Exits with 1 if the node lacks one that the cluster needs."""
+    """List the master keys. Exits with 1 if the node lacks one that the cluster needs, or cannot retire one."""
     _show(session, session.admin("GET", "/encryption/keys"))
 
 
@@ -26,10 +26,13 @@ def status(session: Session) -> None:
 def rotate(
     session: Session, wait: Annotated[bool, typer.Option(help="Wait until the older keys are retired.")] = True
 ) -> None:
-    """Retire all but the first version of each key. Every node must already have the new one first."""
+    """Retire all but the first version of each key. Every node must already have the new one first.
+
+    Exits with 1 if something still needs an older key, and names it. The node keeps trying.
+    """
     listed = session.admin("POST", "/encryption/rotate")
     with progress("Waiting for writes in progress") as shown:
-        while wait and not listed["missing"] and any(key["state"] == "retiring" for key in listed["keys"]):
+        while wait and not _warnings(listed) and any(key["state"] == "retiring" for key in listed["keys"]):
             time.sleep(POLL_S)
             before, listed = listed, session.admin("GET", "/encryption/keys")
             if listed["resealed"] != before["resealed"]:
@@ -45,7 +48,12 @@ def abandon(session: Session, key_id: Annotated[str, typer.Argument(help="As `st
 
 def _show(session: Session, listed: dict[str, Any]) -> None:
     rows = [(key["name"], key["key_id"], key["state"], key["here"]) for key in listed["keys"]]
-    warnings = [f"This node lacks {key_id}: add it to encryption.keys." for key_id in listed["missing"]]
+    warnings = _warnings(listed)
     session.show(listed, table(("name", "id", "in the cluster", "on this node"), rows), *warnings)
     if warnings:
         raise typer.Exit(1)
+
+
+def _warnings(listed: dict[str, Any]) -> list[str]:
+    missing = [f"This node lacks {key_id}: add it to encryption.keys." for key_id in listed["missing"]]
+    return missing + [f"Keep the retiring keys: {obstacle}" for obstacle in listed["obstacles"]]

@@ -73,6 +73,12 @@ def rehydrate(
     session.show({"objects": objects, "size_bytes": size_bytes}, f"{objects:,} objects; fetched {size(size_bytes)}")
 
 
+@command(app, "log forget amberio-log")
+def forget(session: Session, name: Annotated[str, typer.Argument(help="Its log.name.")]) -> None:
+    """GIVE UP the buckets in a log that is no longer configured, so that keys and tenants are not kept for them."""
+    session.show(session.admin("POST", "/log/forget", name=name), f"nothing is kept for the log {name} any more")
+
+
 @command(app, "log serve --conf config.yaml")
 def serve(config: Config) -> None:
     """Serve the log in log.directory at log.address, until SIGTERM or SIGINT. For log.backend: server."""

@@ -45,8 +45,11 @@ class Registers(Protocol):
     ) -> Written: ...
 
 
-State = Literal["active", "retiring", "retired"]
-"""Only an active key may seal. Nothing needs a retired one any more. A key never returns to an earlier state."""
+State = Literal["active", "retiring", "retired", "abandoned"]
+"""Only an active key may seal, and none becomes active again. Nothing needs a retired one any more.
+
+Data may need an abandoned one, but nodes do without it. If it is found again, a rotation retires it.
+"""
 
 
 class Use(msgspec.Struct, frozen=True):
@@ -105,7 +108,8 @@ class ClusterKeys:
 
     def missing(self, canary: Canary) -> list[str]:
         """The ids of the keys that the cluster needs and this node lacks."""
-        return [key_id for key_id, use in canary.items() if use.state != "retired" and key_id not in self.keys.by_id]
+        needed = (key_id for key_id, use in canary.items() if use.state in ("active", "retiring"))
+        return [key_id for key_id in needed if key_id not in self.keys.by_id]
 
     def require(self, canary: Canary) -> None:
         """Raises KeyUnavailable if any key is missing."""

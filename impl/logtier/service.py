@@ -9,6 +9,7 @@ from prometheus_client import Metric
 
 from impl import metrics
 from impl.background import BackgroundTask
+from impl.errors import NotReady
 from impl.logtier.drill import Drill
 from impl.logtier.objects import Objects
 from impl.logtier.reports import LogStatus
@@ -20,6 +21,7 @@ LOOK_EVERY_S: Final = 0.25
 FOLLOW_REST_S: Final = 0.005
 """So that under load, entries are fetched in batches."""
 FAILED_REST_S: Final = 1.0
+SHIPPED_TIMEOUT_S: Final = 30.0
 SAMPLES_MAX: Final = 4096
 
 log = structlog.get_logger(__name__)
@@ -81,6 +83,15 @@ class LogService:
             archive_bytes=sum(run.size_bytes for run in manifest.runs),
             runs=len(manifest.runs),
         )
+
+    async def await_shipped(self) -> None:
+        """Wait until the archive has all entries so far. Raises NotReady after SHIPPED_TIMEOUT_S."""
+        last, clock = await self.tier.now(), self.tier.around.clock
+        end_s = clock.monotonic_s() + SHIPPED_TIMEOUT_S
+        while (hwm := (await self.tier.cold.refresh())[0].hwm) < last:
+            if clock.monotonic_s() > end_s:
+                raise NotReady(f"the archive has the log up to {hwm}, not yet to {last}; see `amberio log status`")
+            await clock.sleep(LOOK_EVERY_S)
 
     async def close(self) -> None:
         for task in self.tasks:

@@ -1,20 +1,21 @@
 """A node on which an ordered log decides some paths (impl/logtier). All other paths are registers, as on any node."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import aclosing
-from typing import TYPE_CHECKING
+from copy import copy
+from typing import TYPE_CHECKING, Literal
 
 from msgspec.structs import replace
 
 from impl.errors import HistoryExpired, InvalidArgument, NeverWritten
 from impl.logtier.settings import names_a_bucket
 from impl.logtier.viewpoint import VIEWPOINT, Viewpoint
-from impl.model import INLINE_BODY_BYTES_MAX, Head, Stored
+from impl.model import BUCKETS_START, INLINE_BODY_BYTES_MAX, LOGS_START, Head, Stored
 from impl.node.node import LIST_LIMIT_MAX, Node, Written
 from impl.node.request import locks
 from impl.node.request.lister import Listing, Objects, summarised
 from impl.node.request.uploads import BodySource
-from impl.protocol.change import Change, resolved
+from impl.protocol.change import Change, Condition, resolved
 
 if TYPE_CHECKING:
     from impl.logtier.service import LogService
@@ -24,9 +25,26 @@ class LoggedNode(Node):
     """`log` must be set before the first request."""
 
     log: "LogService"
+    _only: Literal["registers", "log"] | None = None
+    """In a view that `stores` has made, the store that has all paths."""
 
     def is_logged(self, path: str) -> bool:
-        return self.log.tier.settings.decides(path)
+        return self.log.tier.settings.decides(path) if self._only is None else self._only == "log"
+
+    def stores(self) -> Sequence[Node]:
+        registers, logged = copy(self), copy(self)
+        registers._only, logged._only = "registers", "log"
+        return registers, logged
+
+    @property
+    def log_name(self) -> str:
+        return self.log.tier.settings.name
+
+    async def archived_envelope(self, path: str) -> str:
+        return "" if self.is_logged(path) else await super().archived_envelope(path)
+
+    async def await_log_shipped(self) -> None:
+        await self.log.await_shipped()
 
     def check_room(self, path: str) -> None:
         if not self.is_logged(path):  # the log itself says when it is full
@@ -64,7 +82,7 @@ class LoggedNode(Node):
     ) -> Listing:
         if not 1 <= limit <= LIST_LIMIT_MAX:
             raise InvalidArgument(f"limit is {limit}; use 1 to {LIST_LIMIT_MAX}")
-        if names_a_bucket(prefix):
+        if self._only is not None or names_a_bucket(prefix):
             lister = self._list_log if self.is_logged(prefix) else super().list
             return await lister(prefix, limit, after, include_deleted, with_older)
         registers = await super().list(prefix, limit, after, include_deleted, with_older)
@@ -113,6 +131,8 @@ class LoggedNode(Node):
     async def _change(self, path: str, change: Change) -> Written:
         if not self.is_logged(path):
             return await super()._change(path, change)
+        if path.startswith(BUCKETS_START):
+            await self._record_log()
         seq, result = await self.log.objects.change(path, change)
         change = resolved(change, result.head)
         if result.is_forbidden:
@@ -120,3 +140,9 @@ class LoggedNode(Node):
         if (view := VIEWPOINT.get()) is not None:
             view.seen = max(seq, view.seen or 0)
         return self._written(path, change, result, result.outcome, committed_replicas=1)
+
+    async def _record_log(self) -> None:
+        """Leave a register from which a node without this log learns that there is data which it cannot see."""
+        registers, path = self.stores()[0], LOGS_START + self.log_name
+        if (head := await registers.head(path)) is None or head.deleted:
+            await registers.put(path, b"", condition=Condition("absent"), write_id=None, content_type="")

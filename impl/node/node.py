@@ -170,6 +170,33 @@ class Node:
         """Does an ordered log decide this path, in place of a register? See logged.py."""
         return False
 
+    def stores(self) -> Sequence["Node"]:
+        """A view of this node for each place that holds heads, whatever `log.buckets` says (impl/api/stores.py)."""
+        return (self,)
+
+    @property
+    def log_name(self) -> str | None:
+        """The `log.name` of this node's log; None without one."""
+        return None
+
+    async def awaits_import(self, prefix: str) -> bool:
+        """Whether the archive may have objects with this prefix that lists do not show yet. Raises ArchiveError."""
+        return self._tiering is not None and await self._tiering.importer.may_import(prefix)
+
+    async def archived_envelope(self, path: str) -> str:
+        """The envelope of the archive's copy of a path; "" unless there is an encrypted one. Raises ArchiveError."""
+        return "" if self._tiering is None else await self._tiering.envelope(path)
+
+    async def rearchive(self, path: str) -> None:
+        """Replace the archive's copy of a path with its head. An imported object is restored first, to be shipped."""
+        if self._tiering is not None and (head := await self.head(path)) is not None:
+            if head.is_imported:  # otherwise it counts as shipped
+                await self.restore(path)
+            await self._tiering.archive(path)
+
+    async def await_log_shipped(self) -> None:
+        """Wait until the archive has all entries of the log so far, if there is a log. Raises NotReady."""
+
     def check_room(self, path: str) -> None:
         """Raises KeyTooLong if the path can never be archived, Overloaded while too much waits for the archive.
 
@@ -254,7 +281,8 @@ class Node:
         bypass: bool = False,
     ) -> Written:
         """Replace the attributes of a version; `unchanged` if it does not exist."""
-        self.check_room(path)
+        if self._tiering is not None and not self.is_logged(path):
+            self._tiering.check_backlog(path)  # not the key's length: the object may be older than the archive
         change = Change(
             operation="amend",
             write_id=write_id or self._random.token(),

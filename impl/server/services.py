@@ -126,6 +126,7 @@ class Services:
         self.block = BlockServer(settings, node.node)
         self.extras = Extras(settings)
 
+        log = node.node.log if isinstance(node.node, LoggedNode) else None
         self.admin = Administration(settings, node, process, directory)
         admin_routes = self.admin.routes(
             VolumesAdmin(self.block.service, self.admin.relay),
@@ -133,7 +134,7 @@ class Services:
             ConfigurationAdmin(node.node, cluster_keys, random),
             EncryptionAdmin(rotation),
             LifecycleAdmin(s3.buckets),
-            LogAdmin(node.node.log if isinstance(node.node, LoggedNode) else None, s3.buckets, rotation),
+            LogAdmin(node.node, log, s3.buckets, rotation),
             lakehouse.admin,
         )
         native = NativeApi(node.node, encryption, writers, quotas)

@@ -19,11 +19,15 @@ class MasterKeyStatus(msgspec.Struct, frozen=True):
 
 
 class MasterKeyList(msgspec.Struct, frozen=True):
-    """`missing` has the ids of keys that this node needs and lacks; `resealed` counts its work since it started."""
+    """`missing` has the ids of keys that this node needs and lacks; `resealed` counts its work since it started.
+
+    `obstacles` are the reasons why it cannot finish a rotation.
+    """
 
     keys: list[MasterKeyStatus]
     missing: list[str]
     resealed: int
+    obstacles: list[str]
 
 
 class LostKey(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -54,7 +58,8 @@ class EncryptionAdmin:
         ]
         absent = {key_id: use for key_id, use in canary.items() if key_id not in ours.by_id}
         listed += [MasterKeyStatus(key_id, use.name, use.state, "absent") for key_id, use in absent.items()]
-        return MasterKeyList(listed, cluster.missing(canary), self._rotation.resealed)
+        obstacles = self._rotation.obstacles if any(key.state == "retiring" for key in listed) else []
+        return MasterKeyList(listed, cluster.missing(canary), self._rotation.resealed, obstacles)
 
     @endpoint("POST", "/encryption/rotate", "RotateMasterKeys")
     async def rotate(self) -> MasterKeyList:

@@ -7,9 +7,12 @@ import msgspec
 from impl.access.bucket import of_head, path_of
 from impl.api.admin.endpoints import endpoint
 from impl.api.encryption.rotation import Rotation
+from impl.api.node_face import ObjectNode
 from impl.api.s3.bucket.buckets import Buckets
-from impl.errors import InvalidArgument
+from impl.errors import InvalidArgument, NeverWritten
 from impl.logtier.reports import DrillReport, LogStatus, Rehydrated, Restored
+from impl.model import LOGS_START
+from impl.protocol.change import NO_CONDITION
 
 if TYPE_CHECKING:
     from impl.logtier.service import LogService
@@ -38,10 +41,17 @@ class Restore(Keys, frozen=True, kw_only=True):
     dry_run: bool = False
 
 
+class FormerLog(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A log that is no longer configured, by its `log.name`."""
+
+    name: Annotated[str, msgspec.Meta(pattern="^[A-Za-z0-9-]{1,200}$")]
+
+
 class LogAdmin:
     """The operations on the tier; `service` is None on a node without one."""
 
-    def __init__(self, service: "LogService | None", buckets: Buckets, rotation: Rotation) -> None:
+    def __init__(self, node: ObjectNode, service: "LogService | None", buckets: Buckets, rotation: Rotation) -> None:
+        self._node = node
         self._service = service
         self._buckets = buckets
         self._rotation = rotation
@@ -61,6 +71,16 @@ class LogAdmin:
     async def drill(self) -> DrillReport:
         """Read all of the log's archive, and prove that it and the log together lack nothing."""
         return await self._log().drill.run(is_full=True)
+
+    @endpoint("POST", "/log/forget", "ForgetLog")
+    async def forget(self, asked: FormerLog) -> FormerLog:
+        """Give up a log that is no longer configured: keys, tenants and tables that only it needs may then go."""
+        if asked.name == self._node.log_name:
+            raise InvalidArgument(f"the log {asked.name} is in use; remove it from the configuration first")
+        written = await self._node.delete(LOGS_START + asked.name, condition=NO_CONDITION, write_id=None)
+        if written.outcome == "unchanged":
+            raise NeverWritten(f"the cluster knows of no log {asked.name}; give its log.name")
+        return asked
 
     @endpoint("POST", "/buckets/{bucket}/restore", "RestoreBucket")
     async def restore(self, asked: Restore) -> Restored:

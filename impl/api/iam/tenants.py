@@ -14,14 +14,16 @@ from impl.access.iam.records import Entity, Tenant
 from impl.api.iam import keys
 from impl.api.iam.call import PAGE_MAX, Call
 from impl.api.iam.wire import Result, date
-from impl.api.node_face import Node
+from impl.api.node_face import ObjectNode
+from impl.api.stores import is_hidden, require_all_logs, walk_stores
+from impl.errors import Conflict
 from impl.model import Head
 
 
 class Tenants:
     """The actions on tenants. Except in `list_all`, the account of a call is the tenant's."""
 
-    def __init__(self, node: Node, directory: Directory) -> None:
+    def __init__(self, node: ObjectNode, directory: Directory) -> None:
         self._node = node
         self._directory = directory
 
@@ -47,9 +49,7 @@ class Tenants:
         tenant = call.account.get(Tenant, call.account.name)
         if left := call.account.every(Entity):
             raise DeleteConflict(f"The tenant still has the {left[0].kind} {left[0].name}; delete that first.")
-        async for name, head in self._below(buckets.START):
-            if buckets.of_head(name, head).owner == tenant.name:
-                raise DeleteConflict(f"The tenant still owns the bucket {name}; delete that, or give it away.")
+        await self._require_no_buckets(tenant)
         for record in call.account.records.values():
             call.delete(record)
         return {}
@@ -59,6 +59,17 @@ class Tenants:
         revisions = [await self._directory.accounts.read(id_) async for id_, _ in self._below(store.START)]
         found = (revision.account.find(Tenant, revision.account.name) for revision in revisions if revision)
         return call.page("Tenants", ((tenant.name, tenant) for tenant in found if tenant), _shape)
+
+    async def _require_no_buckets(self, tenant: Tenant) -> None:
+        try:
+            await require_all_logs(self._node)
+        except Conflict as error:
+            raise DeleteConflict(f"The tenant may still own buckets: {error}.") from None
+        async for holder, path, head in walk_stores(self._node, buckets.START):
+            name = path.removeprefix(buckets.START)
+            if buckets.of_head(name, head).owner == tenant.name:
+                hidden = ", which log.buckets hides" if is_hidden(self._node, holder, path) else ""
+                raise DeleteConflict(f"The tenant still owns the bucket {name}{hidden}; delete that, or give it away.")
 
     async def _below(self, start: str) -> AsyncIterator[tuple[str, Head]]:
         after = None

@@ -1,6 +1,7 @@
 """The catalog's background work: it runs scheduled maintenance, and removes registers that nothing needs any more."""
 
 import dataclasses
+from contextlib import suppress
 from typing import Final
 
 import structlog
@@ -13,6 +14,7 @@ from impl.api.iceberg.catalog.resources import Resource
 from impl.api.iceberg.catalog.store import RECORDS, START, Transaction
 from impl.api.iceberg.catalog.warehouse import Catalog, Warehouse
 from impl.api.iceberg.errors import NoSuchWarehouse
+from impl.api.stores import require_not_hidden
 from impl.api.walking import is_ours, walk
 from impl.client import is_account
 from impl.errors import AmberioError
@@ -54,13 +56,15 @@ async def _visit(catalog: Catalog, path: str, head: Head) -> None:
 
 
 async def _warehouse_of(catalog: Catalog, path: str) -> Warehouse | None:
-    """None if its bucket was deleted."""
+    """None if its bucket was deleted. Raises Conflict if it may only be hidden."""
     properties = RequestProperties(catalog.clock.now_ms(), catalog.region, BACKGROUND)
-    try:
-        warehouse = await catalog.open(path.removeprefix(START).partition("/")[0], ANONYMOUS, properties)
-    except NoSuchWarehouse:
-        return None
-    return warehouse if path.startswith(warehouse.start) else None
+    bucket = path.removeprefix(START).partition("/")[0]
+    with suppress(NoSuchWarehouse):
+        warehouse = await catalog.open(bucket, ANONYMOUS, properties)
+        if path.startswith(warehouse.start):
+            return warehouse
+    await require_not_hidden(catalog.node, bucket)
+    return None
 
 
 async def _maintain(warehouse: Warehouse, path: str, now_ms: int) -> None:

@@ -81,6 +81,7 @@ class NodeDouble:
         self.ends_early = False
         self.now_ms = NOW_MS
         self.cold_tier = None
+        self.log_name = None
 
     async def restore(self, path: str) -> int:
         return self.heads[path].size_bytes
@@ -90,6 +91,21 @@ class NodeDouble:
 
     def is_logged(self, path: str) -> bool:
         return False
+
+    def stores(self) -> Sequence["NodeDouble"]:
+        return (self,)
+
+    async def awaits_import(self, prefix: str) -> bool:
+        return False
+
+    async def archived_envelope(self, path: str) -> str:
+        return ""
+
+    async def rearchive(self, path: str) -> None:
+        pass
+
+    async def await_log_shipped(self) -> None:
+        pass
 
     def lag(self) -> None:
         return None

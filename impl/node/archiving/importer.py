@@ -81,7 +81,10 @@ class Importer:
         scan: ScanSettings,
         liveness: Liveness,
         clock: Clock,
+        reserved: tuple[str, ...] = (),
     ) -> None:
+        """Keys with a `reserved` prefix are not objects, but the log tier's own files."""
+        self._reserved = reserved
         self._node_id = topology.node_id
         self._locate = topology.locate
         self._settings = tier.settings
@@ -128,6 +131,12 @@ class Importer:
         else:
             await self._import(path, about)
         return await self._reader.head(path)
+
+    async def may_import(self, prefix: str) -> bool:
+        """Whether the import is unfinished, and the archive has an object with this prefix. Raises ArchiveError."""
+        if self.progress.is_done:
+            return False
+        return bool((await self._archive.list(self._settings.key_of(prefix), None, 1)).objects)
 
     async def _look(self) -> None:
         """Import page after page while this node is responsible, from the recorded progress. Raises AmberioError."""
@@ -188,8 +197,10 @@ class Importer:
             log.info("imported a page", objects=progress.imported, left_out=progress.left_out)
 
     async def _import_listed(self, listed: Listed) -> bool | LeftOut:
-        """Import one listed object; False if it no longer exists."""
+        """Import one listed object; False if it no longer exists, or is reserved."""
         path = listed.key.removeprefix(self._settings.key_prefix)
+        if path.startswith(self._reserved):
+            return False
         reason = await self._why_not(path)
         if reason is not None:
             log.warning("not imported", key=listed.key, reason=reason)

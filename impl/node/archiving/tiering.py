@@ -14,6 +14,7 @@ from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
 from impl import metrics
+from impl.archive import encrypted
 from impl.archive.settings import Mode, too_long
 from impl.background import BackgroundTask
 from impl.errors import (
@@ -28,7 +29,7 @@ from impl.errors import (
     RangeNotSatisfiable,
     ReplacedMeanwhile,
 )
-from impl.model import SYSTEM_START, Head, present
+from impl.model import ENVELOPE, SYSTEM_START, Head, attribute, present
 from impl.node.archiving.archivist import Archivist
 from impl.node.archiving.evictor import Evictor
 from impl.node.archiving.fetcher import Fetcher
@@ -155,10 +156,13 @@ class Tiering(Collector):
 
     def check_room(self, path: str) -> None:
         """Raises KeyTooLong if the path can never be archived, Overloaded while the backlog is too large."""
-        mode = self._settings.mode_of(path)
-        if mode != "none" and self._settings.excess_bytes(path) > 0:
+        if self._settings.mode_of(path) != "none" and self._settings.excess_bytes(path) > 0:
             raise KeyTooLong(f"{too_long(self._settings, path)}; nothing was written")
-        if mode == "write_back":
+        self.check_backlog(path)
+
+    def check_backlog(self, path: str) -> None:
+        """Raises Overloaded if the path is written back, and the backlog is too large."""
+        if self._settings.mode_of(path) == "write_back":
             self._archivist.check_room()
 
     def may_be_elsewhere(self, path: str) -> bool:
@@ -253,6 +257,17 @@ class Tiering(Collector):
         """Ship a path's head now; returns its generation and key. Raises NeverWritten, and what Shipper does."""
         shipped = await self.refusals.retry(path)
         return shipped.generation, self._settings.key_of(path)
+
+    async def envelope(self, path: str) -> str:
+        """The envelope of the archive's copy of a path; "" unless there is an encrypted one. Raises ArchiveError."""
+        if not self.may_be_elsewhere(path) or self._settings.excess_bytes(path) >= 1:
+            return ""
+        key = self._settings.key_of(path)
+        try:
+            found = await encrypted.imported(self._archive, key, await self._archive.head(key))
+        except NotInArchive:
+            return ""
+        return attribute(found.attributes, ENVELOPE)
 
     @property
     def evicts(self) -> bool:

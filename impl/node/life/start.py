@@ -236,7 +236,14 @@ async def _tiering(common: Common, serving: Serving) -> Tiering:
         is_held=shipper.is_held,
     )
     importer = Importer(
-        topology, tier, reader, serving.coordinator, scan=common.settings.init_scan, liveness=liveness, clock=clock
+        topology,
+        tier,
+        reader,
+        serving.coordinator,
+        scan=common.settings.init_scan,
+        liveness=liveness,
+        clock=clock,
+        reserved=() if common.settings.log.backend == "none" else (common.settings.log.prefix,),
     )
     tasks = [
         BackgroundTask("shipping", archivist.ship_due, archivist.until_more, rests_first=False),

@@ -15,7 +15,7 @@ from impl.api.outbox.entries import Delivery, Entry, Origin
 from impl.api.outbox.registers import Outboxes
 from impl.api.tests.double import NodeDouble, Written
 from impl.doors import RealClock, RealRandom
-from impl.errors import KeyUnavailable, NoQuorum
+from impl.errors import DiskFull, KeyUnavailable, NoQuorum
 from impl.keys.tests.rig import keys_of
 from impl.model import CONTROL_START, RECENT_WRITES_MAX, Stored
 from impl.protocol.change import NO_CONDITION
@@ -35,17 +35,20 @@ class Grace(RealClock):
 
 
 class Rig(NodeDouble):
-    """A node with the key `old`. It runs one of `before_amend` before each amend."""
+    """A node with the key `old`. It runs one of `before_amend` before each amend; those of `full` paths fail."""
 
     def __init__(self) -> None:
         super().__init__()
         self.before_amend: list[Step] = []
+        self.full: set[str] = set()
         self.grace = Grace()
         keys = keys_of(self, "old")
         self.encryption = Encryption(self, keys, RealRandom())
         self.rotation = rotation.Rotation(self, keys, self.grace, 1)
 
     async def amend(self, path: str, **rest: Any) -> Written:
+        if path in self.full:
+            raise DiskFull("no space")
         if self.before_amend:
             await self.before_amend.pop()()
         return await super().amend(path, **rest)
@@ -124,11 +127,37 @@ def test_a_pass_that_fails_retires_nothing_and_is_resumed(rig: Rig) -> None:
         raise NoQuorum("for now")
 
     rig.before_amend.append(fail)
-    with pytest.raises(NoQuorum):
-        asyncio.run(rig.rotate())
+    asyncio.run(rig.rotate())
     with pytest.raises(KeyUnavailable, match="the cluster uses"):
         rig.read("a")
     asyncio.run(rig.rotation.look())
+    assert rig.read("a") == b"first"
+
+
+@pytest.mark.parametrize("remembered", [1, 10])
+def test_paths_that_fail_are_named_and_keep_the_key_but_hold_up_no_other(
+    rig: Rig, monkeypatch: pytest.MonkeyPatch, remembered: int
+) -> None:
+    monkeypatch.setattr(rotation, "FAILED_PATHS_MAX", remembered)
+    for path in "bc":
+        asyncio.run(rig.upload(path, b"first"))
+    rig.full = {"a", "b"}
+    asyncio.run(rig.rotate())
+    asyncio.run(rig.rotation.look())
+    assert (rig.rotation.resealed, rig.rotation.obstacles[0]) == (1, "'a': no space")
+    for path in "ab":
+        with pytest.raises(KeyUnavailable, match="the cluster uses"):
+            rig.read("c")
+        rig.full.remove(path)
+        asyncio.run(rig.rotation.look())
+    assert {rig.read(path) for path in "abc"} == {b"first"} and not rig.rotation.obstacles
+
+
+def test_an_abandoned_key_that_is_found_again_is_rotated_before_it_is_called_retired(rig: Rig) -> None:
+    (key_id,) = asyncio.run(rig.rotation.keys.canary())
+    rig.rotation.take_over(keys_of(rig, "new").keys)
+    asyncio.run(rig.rotation.abandon(key_id))
+    asyncio.run(rig.rotate())
     assert rig.read("a") == b"first"
 
 

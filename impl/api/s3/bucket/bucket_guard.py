@@ -65,7 +65,9 @@ class BucketGuard:
         raise OperationAborted()
 
     async def is_empty(self, bucket: str) -> bool:
-        """Is there nothing in the bucket that prevents its deletion?"""
+        """Is there nothing in the bucket that prevents its deletion? What is yet to be imported does, too."""
+        if await self._node.awaits_import(object_path(bucket, "")):
+            return False
         found = await self._node.list(object_path(bucket, ""), 1, None, False, with_older=True)
         return not found.items
 

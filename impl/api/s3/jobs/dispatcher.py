@@ -22,6 +22,7 @@ from impl.api.s3.jobs.courier import Courier
 from impl.api.s3.jobs.messages import message
 from impl.api.s3.jobs.replicator import Replicator
 from impl.api.s3.wire.errors import NoSuchBucket
+from impl.api.stores import require_not_hidden
 from impl.api.walking import is_ours
 from impl.background import BackgroundTask
 from impl.doors import Clock
@@ -159,8 +160,10 @@ class Dispatcher:
 
     async def _is_wanted(self, path: str, delivery: Delivery) -> bool:
         """An owner gives up a backlog by removing its rules. The last events of a deleted bucket are still sent."""
+        name = path.partition("/")[0]
         try:
-            bucket = await self._buckets.require(path.partition("/")[0])
+            bucket = await self._buckets.require(name)
         except NoSuchBucket:
+            await require_not_hidden(self._node, name)
             return delivery.target in self._targets
         return owed.is_still_wanted(bucket.documents, delivery)

@@ -94,7 +94,13 @@ class UploadRegisters:
 
         An upload is registered before its first part, and a list has every write that was acknowledged before it began.
         So if a list of uploads lacks that of a part which was seen before, it is over.
+
+        An upload, its parts and its bucket are in one store. Each is checked alone, so hidden buckets keep theirs.
         """
+        for store in self._node.stores():
+            await UploadRegisters(store)._end_leftovers()
+
+    async def _end_leftovers(self) -> None:
         with_parts = {upload_id: first async for upload_id, first in self._with_parts()}
         going_on: set[str] = set()
         stands: dict[tuple[str, str], bool] = {}
