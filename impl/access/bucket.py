@@ -129,9 +129,23 @@ class Bucket(msgspec.Struct, frozen=True):
         """A value that changes with the settings that decide who may act here, and whether deletes are final."""
         return self.owner, self.acl, self.documents.policy, self.blocked, self.has_acls, self.versioning
 
+    @property
+    def is_placeholder(self) -> bool:
+        """Whether an import created it, and nobody has configured it since."""
+        return msgspec.structs.replace(self, etag="") == placeholder(self.name, self.created_ms, self.region)
+
     def is_same(self, other: "Bucket") -> bool:
         """Whether the other is the same bucket, perhaps at another time. A deleted and recreated one is not."""
         return (self.name, self.creation_id) == (other.name, other.creation_id)
+
+
+def placeholder(name: str, created_ms: int, region: str) -> Bucket:
+    """The bucket for imported objects. Its former settings are unknown, so only root keys may use it.
+
+    It has no owner, and blocks public access: `public-read` is the only ACL that is imported (impl/archive/labels.py).
+    """
+    closed = Documents(public_access_block=PublicAccessBlockConfiguration(True, True, True, True))
+    return Bucket(name, created_ms, "", region, documents=closed, creation_id=f"{created_ms:x}-import")
 
 
 def path_of(name: str) -> str:

@@ -11,7 +11,7 @@ import typer
 from impl.admin import node_backup
 from impl.api.admin.configuration import Backup
 from impl.cli.declaring import AsJson, command, group
-from impl.cli.output import print_for_people, print_json, size, table
+from impl.cli.output import print_for_people, print_json, size, table, warn
 from impl.cli.session import CommandError, Session
 from impl.config.file import load
 from impl.config.settings import NodeSettings
@@ -57,13 +57,17 @@ def restore_node(file: File, config: Config, node: NodeId = None, as_json: AsJso
 def back_up_configuration(session: Session, file: File) -> None:
     """Save all buckets' settings, identities, policies and limits, but no objects. Needs a root key.
 
-    Secrets stay encrypted with the cluster's master key, which is not in the backup.
+    Secrets stay encrypted with the cluster's master key, which is not in the backup. Ends with 1 if it lacks
+    buckets that the nodes' configuration hides.
     """
     with node_backup.new_file(file) as opened, progress("reading the configuration"):
         backup = session.admin("POST", "/configuration/export")
         opened.write(msgspec.json.encode(backup))
     count = len(backup["registers"])
     session.show({"file": str(file), "registers": count}, f"wrote {count} registers to {file}")
+    for reason in backup["left_out"]:
+        warn(f"not in the backup: {reason}")
+    raise typer.Exit(1 if backup["left_out"] else 0)
 
 
 @command(restore_app, "restore config cluster.json --dry-run", "restore config cluster.json", name="config")
@@ -81,6 +85,8 @@ def restore_configuration(
     with progress("restoring the configuration"):
         results = session.admin("POST", "/configuration/import", backup=backup, replace=replace, dry_run=dry_run)
     session.show(results, table(("register", "would be" if dry_run else "result"), results.items()))
+    if "withheld" in results.values():
+        warn("buckets of imported objects stay closed while an account differs from the backup; see --replace")
     raise typer.Exit(1 if "different" in results.values() else 0)
 
 
@@ -94,7 +100,8 @@ def restore_bucket(
 ) -> None:
     """Put the objects of a logged bucket back as they were at a sequence number, by new writes.
 
-    It can be repeated, and undone by another restore. Ends with 1 if an object lock is in the way.
+    It can be repeated, and undone by another restore. Ends with 1 if an object lock is in the way, or no key has the
+    prefix.
     """
     before = session.admin("GET", "/log")["last"]
     counts, locked, after = {"restored": 0, "deleted": 0, "unchanged": 0}, [], None
@@ -112,7 +119,10 @@ def restore_bucket(
     end = "this was a dry run" if dry_run else f"to undo this, restore it --at {before}"
     lines = (*(f"left as it is, since it is locked: {path!r}" for path in locked), f"{bucket}: {summary}; {end}")
     session.show({**counts, "locked": locked, "before": before}, *lines)
-    raise typer.Exit(1 if locked else 0)
+    is_unmatched = bool(prefix) and not locked and not any(counts.values())
+    if is_unmatched:
+        warn(f"no key begins with {prefix!r}, nor did any at {at}")
+    raise typer.Exit(1 if locked or is_unmatched else 0)
 
 
 def _copy(copy: Copy, node: NodeSettings, file: Path, as_json: bool) -> None:

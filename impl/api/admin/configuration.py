@@ -2,8 +2,12 @@
 
 Each register is read and written on its own, so a backup is no snapshot of all, and a restore can be repeated. It is
 for root keys only: whoever may restore identities may become any of them.
+
+A restore fails closed. All settings of a bucket are one register, so its grants never apply without its restrictions.
+Identities have restrictions, too, so a bucket of imported objects is opened only after all of them are restored.
 """
 
+from contextlib import suppress
 from typing import Final, Literal
 
 import msgspec
@@ -14,20 +18,22 @@ from impl.access.errors import AccessDenied
 from impl.access.iam import store as accounts
 from impl.api.admin import limits
 from impl.api.admin.endpoints import endpoint
-from impl.api.bucket_registers import write_bucket
+from impl.api.bucket_registers import TRIES_MAX, write_bucket
 from impl.api.http.body import WholeBody
 from impl.api.http.exchange import Request
 from impl.api.node_face import ObjectNode
+from impl.api.stores import is_hidden, require_all_logs, walk_stores
 from impl.api.walking import walk
 from impl.doors import Random
-from impl.errors import InvalidArgument
+from impl.errors import BadSeal, Conflict, InvalidArgument, KeyUnavailable
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import key_ids_in
 from impl.model import BUCKETS_START, Attributes, Head
 from impl.protocol.change import Condition
 
 STARTS: Final = (accounts.START, limits.REGISTER, BUCKETS_START)
-Result = Literal["created", "replaced", "same", "different"]
+Result = Literal["created", "replaced", "same", "different", "withheld"]
+"""`withheld`: a bucket of imported objects stays closed, because an account is `different`."""
 
 
 class Saved(msgspec.Struct, frozen=True):
@@ -38,14 +44,18 @@ class Saved(msgspec.Struct, frozen=True):
 
 
 class Backup(msgspec.Struct, frozen=True):
-    """Registers by path. The secrets in them are sealed with the cluster's master keys."""
+    """Registers by path. The secrets in them are sealed with the cluster's master keys.
+
+    `left_out` says which buckets it lacks, because the configuration of the nodes hides them.
+    """
 
     format: Literal[1]
     registers: dict[str, Saved]
+    left_out: list[str] = []
 
 
 class Import(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`replace`: also overwrite registers that differ, but no bucket whose versioning or object lock does."""
+    """`replace`: also overwrite registers that differ, unless a bucket would lose its versioning or object lock."""
 
     backup: Backup
     replace: bool = False
@@ -69,21 +79,55 @@ class ConfigurationAdmin:
             async for path, _ in walk(self._node, start):
                 if (head := await self._live(path)) is not None:
                     registers[path] = await self._saved(path, head)
-        return Backup(1, registers)
+        return Backup(1, registers, await self._left_out())
 
     @endpoint("POST", "/configuration/import", "ImportConfiguration")
     async def restore(self, asked: Import, request: Request) -> dict[str, Result]:
         """Create the registers of a backup that the cluster lacks. For root keys only."""
         _require_root(request)
         self._check(asked.backup)
-        results: dict[str, Result] = {}
-        for path, saved in asked.backup.registers.items():
+        registers = asked.backup.registers
+        results = {path: await self._restore(path, asked) for path in registers if not path.startswith(BUCKETS_START)}
+        may_open = all(result != "different" for path, result in results.items() if path.startswith(accounts.START))
+        for path in sorted(registers.keys() - results.keys()):
+            is_withheld = not may_open and await self._is_closed(path)
+            results[path] = "withheld" if is_withheld else await self._restore(path, asked)
+        return results
+
+    async def _left_out(self) -> list[str]:
+        lines = [
+            f"the bucket {path.removeprefix(BUCKETS_START)} is hidden by log.buckets"
+            async for store, path, _ in walk_stores(self._node, BUCKETS_START)
+            if is_hidden(self._node, store, path)
+        ]
+        try:
+            await require_all_logs(self._node)
+        except Conflict as error:
+            lines.append(str(error))
+        return lines
+
+    async def _is_closed(self, path: str) -> bool:
+        """Whether a bucket is the placeholder of an import, or is about to be."""
+        name = path.removeprefix(BUCKETS_START)
+        is_expected = await self._node.awaits_import(f"{name}/")
+        head = await self._live(path)
+        return is_expected if head is None else buckets.of_head(name, head).is_placeholder
+
+    async def _restore(self, path: str, asked: Import) -> Result:
+        """Restore a register, and read it back. An import may create it meanwhile, so a refused write is retried."""
+        result: Result = "same"
+        for _ in range(TRIES_MAX):
             head = await self._live(path)
             if path.startswith(BUCKETS_START):
-                results[path] = await self._restore_bucket(_bucket_in(path, saved), head, asked)
+                step = await self._restore_bucket(_bucket_in(path, asked.backup.registers[path]), head, asked)
             else:
-                results[path] = await self._restore_register(path, head, asked)
-        return results
+                step = await self._restore_register(path, head, asked)
+            if step == "same":
+                return result
+            if step == "different" or asked.dry_run:
+                return step
+            result = step
+        return "different"
 
     def _check(self, backup: Backup) -> None:
         for path, saved in backup.registers.items():
@@ -106,23 +150,26 @@ class ConfigurationAdmin:
             found = buckets.of_head(wanted.name, head)
             if found.owner not in ("", wanted.owner) and not found.is_same(wanted):
                 return "different"  # another account has taken the name, and the objects are its own
-            wanted = replace(wanted, etag=found.etag, creation_id=found.creation_id, created_ms=found.created_ms)
+            created_ms = wanted.created_ms if found.is_placeholder else found.created_ms
+            wanted = replace(wanted, etag=found.etag, creation_id=found.creation_id, created_ms=created_ms)
             if wanted == found:
                 return "same"
-            protections = {(each.versioning, each.documents.object_lock) for each in (wanted, found)}
-            if not asked.replace or len(protections) > 1:
+            if not (asked.replace or found.is_placeholder) or _loses_protection(found, wanted):
                 return "different"
-        return _result(head, asked.dry_run or await write_bucket(self._node, wanted, token))
+        if not asked.dry_run:
+            await write_bucket(self._node, wanted, token)
+        return _result(head)
 
     async def _restore_register(self, path: str, head: Head | None, asked: Import) -> Result:
         saved = asked.backup.registers[path]
-        if head is not None and await self._saved(path, head) == saved:
+        if head is not None and self._opened(await self._saved(path, head)) == self._opened(saved):
             return "same"
-        may_write = head is None or asked.replace
-        if asked.dry_run or not may_write:
-            return _result(head, may_write)
+        if head is not None and not asked.replace:
+            return "different"
+        if asked.dry_run:
+            return _result(head)
         resealed = {name: await self._keys.resealed(text) for name, text in saved.attributes if key_ids_in(name, text)}
-        written = await self._node.write(
+        await self._node.write(
             path,
             await self._node.store(path, WholeBody(saved.body)),
             condition=Condition("absent") if head is None else Condition("generation_is", generation=head.generation),
@@ -130,7 +177,15 @@ class ConfigurationAdmin:
             content_type="",
             attributes=tuple((dict(saved.attributes) | resealed).items()),
         )
-        return _result(head, written.outcome != "refused")
+        return _result(head)
+
+    def _opened(self, saved: Saved) -> tuple[bytes, dict[str, str | bytes]]:
+        """A register's content for comparisons: it is the same whichever master key has sealed its secrets."""
+        attributes: dict[str, str | bytes] = dict(saved.attributes)
+        for name, text in saved.attributes:
+            with suppress(BadSeal, KeyUnavailable):
+                attributes[name] = self._keys.keys.key_of(text).decrypt(text)
+        return saved.body, attributes
 
     async def _live(self, path: str) -> Head | None:
         head = await self._node.head(path)
@@ -143,8 +198,13 @@ class ConfigurationAdmin:
         return Saved(head.attributes, b"".join(pieces))
 
 
-def _result(found: Head | None, is_written: bool) -> Result:
-    return "different" if not is_written else "created" if found is None else "replaced"
+def _result(found: Head | None) -> Result:
+    return "created" if found is None else "replaced"
+
+
+def _loses_protection(found: buckets.Bucket, wanted: buckets.Bucket) -> bool:
+    keeps_versions = wanted.is_versioned or found.versioning in ("", wanted.versioning)
+    return not keeps_versions or found.documents.object_lock not in (None, wanted.documents.object_lock)
 
 
 def _bucket_in(path: str, saved: Saved) -> buckets.Bucket:

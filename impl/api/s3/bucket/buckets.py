@@ -14,6 +14,7 @@ from impl.access.arns import S3_ARN, account_id
 from impl.access.authorizer import Authorizer, decide, not_authorized
 from impl.access.bucket import START, Bucket, Documents
 from impl.access.credentials import KeyRing
+from impl.api.bucket_registers import write_bucket
 from impl.api.http.exchange import Answer
 from impl.api.node_face import ObjectNode
 from impl.api.quotas import Quotas
@@ -80,6 +81,8 @@ class Buckets:
                 f"The specified bucket is not valid: {name!r} is the start of another API's URLs.", BucketName=name
             )
         self._check_namespace(call)
+        if await self._node.awaits_import(f"{name}/"):  # or the caller would get objects that are yet to be imported
+            await self.adopt(name)
         configuration = xml_requests.create_bucket_configuration(await call.document(required=False))
         region = configuration.location
         if region not in (None, self._region):
@@ -119,24 +122,14 @@ class Buckets:
             raise InvalidBucketName(f"Names in this account's namespace end in {suffix}.", BucketName=call.bucket)
 
     async def adopt(self, name: str) -> bool:
-        """Create an ownerless bucket for imported objects if there is none. False if the name is invalid."""
+        """Create a closed bucket for imported objects if there is none. False if the name is invalid."""
         try:
             if check_bucket_name(name) in RESERVED:
                 return False
         except InvalidBucketName:
             return False
-        now_ms = self._clock.now_ms()
-        creation_id = f"{now_ms:x}-import"
-        bucket = Bucket(name, now_ms, "", self._region, creation_id=creation_id)
-        body = registers.body(bucket)
-        await self._node.write(
-            registers.path_of(name),
-            Stored(body, (), len(body), creation_id),
-            condition=_ABSENT,
-            write_id=None,
-            content_type="",
-            attributes=registers.attributes(bucket),
-        )
+        bucket = registers.placeholder(name, self._clock.now_ms(), self._region)
+        await write_bucket(self._node, bucket, bucket.creation_id)
         return True
 
     async def _made_again(self, wanted: Bucket, has_acl: bool) -> None:
