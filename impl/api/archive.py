@@ -1,6 +1,6 @@
 """The operator's API for the archive, next to the native API (rows A5, B4): its state, and changes on demand.
 
-Served only if the node has an archive.
+Served only if the node has an archive. Paths are exact: `a//b` and `a/b` are two keys of S3.
 """
 
 from typing import Final
@@ -10,8 +10,9 @@ import msgspec
 from impl.api import arguments
 from impl.api.http.exchange import Answer, Operation, Request, json_answer
 from impl.api.http.routes import Route
-from impl.api.node_face import ArchiveOperations, Indexed, Restorer
+from impl.api.node_face import ArchiveOperations, Indexed, ObjectNode
 from impl.api.rights import on_list, on_object
+from impl.errors import InvalidArgument
 
 PREFIX: Final = "/_/api/v1/archive"
 BLOBS: Final = PREFIX + "/blobs/"
@@ -56,8 +57,11 @@ class ArchivedAnswer(msgspec.Struct, frozen=True):
 
 
 class RestoredAnswer(msgspec.Struct, frozen=True):
+    """`may_be_evicted`: eviction is on, so the body may leave the disks again at any time."""
+
     path: str
     size_bytes: int
+    may_be_evicted: bool
 
 
 class RefusedItem(msgspec.Struct, frozen=True):
@@ -77,17 +81,19 @@ class DroppedAnswer(msgspec.Struct, frozen=True):
 class ArchiveApi:
     """The archive operations of one node."""
 
-    def __init__(self, node: Restorer, operations: ArchiveOperations) -> None:
+    def __init__(self, node: ObjectNode, operations: ArchiveOperations) -> None:
         self._node = node
         self._operations = operations
 
     def routes(self) -> tuple[Route, ...]:
         """The routes of these operations."""
-        may_restore = on_object(RESTORE, "s3:RestoreObject")
+        may_restore = on_object(RESTORE, "s3:RestoreObject", arguments.raw_path)
+        may_ship = on_object(BLOBS, "s3:PutObject", arguments.raw_path)
+        may_list = on_list("s3:ListBucketVersions", arguments.raw_prefix)
         return (
             Route(PREFIX, {"GET": Operation("archive", self.status)}),
-            Route(PREFIX + "/index", {"GET": Operation("archive_index", self.index, on_list("s3:ListBucketVersions"))}),
-            Route(BLOBS + ".+", {"POST": Operation("archive_put", self.archive, on_object(BLOBS, "s3:PutObject"))}),
+            Route(PREFIX + "/index", {"GET": Operation("archive_index", self.index, may_list)}),
+            Route(BLOBS + ".+", {"POST": Operation("archive_put", self.archive, may_ship)}),
             Route(PREFIX + "/retry/.+", {"POST": Operation("archive_retry", self.retry)}),
             Route(PREFIX + "/drop/.+", {"POST": Operation("archive_drop", self.drop)}),
             Route(RESTORE + ".+", {"POST": Operation("archive_restore", self.restore, may_restore)}),
@@ -104,7 +110,7 @@ class ArchiveApi:
         """A page of this node's archive records, for the paths it replicates, in byte order of the paths."""
         query = arguments.query_arguments(request.query)
         found, after = await self._operations.index(
-            arguments.list_prefix(query.get("prefix", "")),
+            arguments.raw_prefix(query),
             arguments.decode_cursor(query.get("cursor")),
             arguments.list_limit(query.get("limit")),
         )
@@ -112,9 +118,12 @@ class ArchiveApi:
         return json_answer(200, IndexAnswer([_item(indexed) for indexed in found], cursor))
 
     async def archive(self, request: Request) -> Answer:
-        """Archive a path's head now, whatever the archive mode."""
-        path = arguments.object_path(request.path.removeprefix(BLOBS))
+        """Archive a path's head now, whatever the archive mode, and read the copy back."""
+        path = arguments.raw_path(request.path.removeprefix(BLOBS))
+        if self._node.is_logged(path):
+            raise InvalidArgument(f"{path[:200]!r} is shipped with its log; see `amberio log status`")
         generation, target = await self._operations.archive(path)
+        await self._operations.verify(path, generation)
         return json_answer(200, ArchivedAnswer(path, generation, target))
 
     async def retry(self, request: Request) -> Answer:
@@ -130,8 +139,8 @@ class ArchiveApi:
 
     async def restore(self, request: Request) -> Answer:
         """Bring the whole body of a path back from the archive to the disks of its replicas."""
-        path = arguments.object_path(request.path.removeprefix(RESTORE))
-        return json_answer(200, RestoredAnswer(path, await self._node.restore(path)))
+        path = arguments.raw_path(request.path.removeprefix(RESTORE))
+        return json_answer(200, RestoredAnswer(path, await self._node.restore(path), self._node.cold_tier is not None))
 
 
 def _item(indexed: Indexed) -> IndexItem:

@@ -4,6 +4,7 @@ import base64
 import binascii
 import re
 import unicodedata
+from collections.abc import Mapping
 from typing import Final
 from urllib.parse import unquote_to_bytes
 
@@ -47,6 +48,19 @@ def list_prefix(text: str) -> str:
     if len(prefix.encode()) > PATH_BYTES_MAX:
         raise InvalidArgument(f"the prefix has {len(prefix.encode())} bytes; at most {PATH_BYTES_MAX} are allowed")
     return prefix
+
+
+def raw_prefix(query: Mapping[str, str]) -> str:
+    """The argument `prefix` exactly as S3 spells it, not normalised. Raises InvalidArgument."""
+    prefix = query.get("prefix", "")
+    if prefix.startswith(SYSTEM_START) or len(prefix.encode()) > RAW_PATH_BYTES_MAX:
+        raise InvalidArgument(f"no object begins with {prefix[:200]!r}; give a bucket, and the start of a key")
+    return prefix
+
+
+def blobs_prefix(query: Mapping[str, str]) -> str:
+    """The argument `prefix` of a list of blobs: normalised, unless `exact` is set. Raises InvalidArgument."""
+    return raw_prefix(query) if flag("exact", query.get("exact")) else list_prefix(query.get("prefix", ""))
 
 
 def query_arguments(query: str) -> dict[str, str]:
@@ -142,7 +156,7 @@ def decode_cursor(cursor: str | None) -> str | None:
         after = raw.decode()
     except (binascii.Error, ValueError):
         raise InvalidArgument(f"the cursor {cursor[:80]!r} was not given out by a listing; start without one") from None
-    if not after or len(raw) > PATH_BYTES_MAX:
+    if not after or len(raw) > RAW_PATH_BYTES_MAX:
         raise InvalidArgument(f"the cursor {cursor[:80]!r} was not given out by a listing; start without one")
     return after
 

@@ -114,7 +114,7 @@ class InternalApi:
     async def head(self, request: Request) -> Answer:
         """This replica's own record of a path, without asking other replicas."""
         slot, rest = self._slot(request)
-        path = arguments.object_path(rest.removeprefix("heads/"))
+        path = arguments.raw_path(rest.removeprefix("heads/"))
         if slot_of(path, self._total_slots) != slot:
             belongs = slot_of(path, self._total_slots)
             raise InvalidArgument(f"{path!r} is not in slot {slot}; it is in slot {belongs}")

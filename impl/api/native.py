@@ -327,7 +327,7 @@ class NativeApi:
         query = arguments.query_arguments(request.query)
         await reserve("listing", LISTING_BYTES)
         listing = await self._node.list(
-            arguments.list_prefix(query.get("prefix", "")),
+            arguments.blobs_prefix(query),
             arguments.list_limit(query.get("limit")),
             arguments.decode_cursor(query.get("cursor")),
             arguments.flag("include_deleted", query.get("include_deleted")),

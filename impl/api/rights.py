@@ -1,5 +1,6 @@
 """The permissions that operations of the native API need, as functions of the request. `guard.py` checks them."""
 
+from collections.abc import Callable, Mapping
 from typing import Final
 
 from impl.access.actions import action_on
@@ -13,11 +14,11 @@ _REVEALING: Final = frozenset({b"if-match", b"x-amberio-if-generation"})
 """Write conditions whose refusal reveals something about the existing object."""
 
 
-def on_object(start: str, action: str) -> RightOf:
-    """Permission for `action` on the object whose path follows `start` in the URL."""
+def on_object(start: str, action: str, parse: Callable[[str], str] = arguments.object_path) -> RightOf:
+    """Permission for `action` on the object whose path follows `start` in the URL; `parse` is the handler's."""
 
     def right(request: Request) -> Right | None:
-        bucket, _, key = arguments.object_path(request.path.removeprefix(start)).partition("/")
+        bucket, _, key = parse(request.path.removeprefix(start)).partition("/")
         named = arguments.query_arguments(request.query).get("version") if request.query else None
         version = None if (number := arguments.version_id(named)) is None else spelled(number)
         actions = [action_on(action, version)]
@@ -33,12 +34,12 @@ def on_requested_path(request: Request) -> Right | None:
     return Right(("s3:GetObject",), bucket, key) if key else None
 
 
-def on_list(action: str) -> RightOf:
+def on_list(action: str, parse: Callable[[Mapping[str, str]], str] = arguments.blobs_prefix) -> RightOf:
     """Permission to list a bucket. None if the prefix does not contain a whole bucket name, as it may match several."""
 
     def right(request: Request) -> Right | None:
         query = arguments.query_arguments(request.query)
-        bucket, slash, prefix = arguments.list_prefix(query.get("prefix", "")).partition("/")
+        bucket, slash, prefix = parse(query).partition("/")
         with_deleted = arguments.flag("include_deleted", query.get("include_deleted"))
         actions = (action, "s3:ListBucketVersions") if with_deleted else (action,)
         parameters: Context = {"s3:prefix": prefix, "s3:max-keys": query.get("limit", ())}

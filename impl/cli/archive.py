@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from typing import Annotated
 
+import msgspec
 import typer
 
 from impl.api import archive, native
@@ -34,27 +35,28 @@ def lag(session: Session) -> None:
 
 @command(app, "archive ship photos/2026/")
 def ship(session: Session, path: ObjectPath) -> None:
-    """Ship objects to the archive now, whatever its mode."""
+    """Ship objects to the archive now, whatever its mode, and read them back. Ends with 1 unless all succeed."""
     _for_each(session, path, archive.BLOBS, "shipped")
 
 
 @command(app, "archive restore photos/cat.jpg")
 def restore(session: Session, path: ObjectPath) -> None:
-    """Bring objects back from the archive to the disks."""
+    """Bring objects back from the archive to the disks, verified. Ends with 1 unless all succeed."""
     _for_each(session, path, archive.RESTORE, "restored")
 
 
 def _for_each(session: Session, named: str, route: str, verb: str) -> None:
     paths: Iterable[str] = (named,)
     if named.endswith("/"):
-        paths = (
-            item["path"] for page in session.pages(f"{native.PREFIX}/blobs", prefix=named) for item in page["items"]
-        )
+        _require_complete_lists(session)
+        pages = session.pages(f"{native.PREFIX}/blobs", prefix=named, exact="true")
+        paths = (item["path"] for page in pages for item in page["items"])
     done = failed = 0
+    may_be_evicted = False
     with progress(named) as shown:
         for path in paths:
             try:
-                session.send("POST", route + path)
+                may_be_evicted |= msgspec.json.decode(session.send("POST", route + path)).get("may_be_evicted", False)
                 done += 1
             except Unavailable:
                 raise
@@ -63,4 +65,19 @@ def _for_each(session: Session, named: str, route: str, verb: str) -> None:
                 failed += 1
             shown.update(f"{done:,} {verb}")
     session.show({verb: done, "failed": failed}, f"{done:,} {verb}, {failed:,} failed")
-    raise typer.Exit(1 if failed else 0)
+    if may_be_evicted:
+        warn("eviction is on, so they may leave the disks again; to keep them, set archive.evict_above_bytes to 0")
+    if not done and not failed:
+        warn(f"no object begins with {named!r}")
+    raise typer.Exit(1 if failed or not done else 0)
+
+
+def _require_complete_lists(session: Session) -> None:
+    try:
+        is_import_done = msgspec.json.decode(session.send("GET", archive.PREFIX))["is_import_done"]
+    except Unavailable:
+        raise
+    except CommandError:
+        return  # only root keys may ask
+    if not is_import_done:
+        raise CommandError("lists lack the objects that are not imported yet; wait until the import is done")

@@ -1,5 +1,6 @@
 """A command's connection to a cluster. Keys, region and certificates are found as the AWS CLI finds them."""
 
+import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Final
@@ -21,6 +22,7 @@ from impl.host.printable import brief
 
 ENDPOINT: Final = "http://127.0.0.1:8080"
 TIMEOUT: Final = urllib3.Timeout(connect=5.0, read=300.0)
+_BEFORE_DOT_SEGMENT: Final = re.compile(r"/(?=\.\.?(?:[/?]|$))")
 
 
 class CommandError(AmberioError):
@@ -73,6 +75,8 @@ class Session:
         url = self.endpoint + quote(path) + (f"?{urlencode(query, quote_via=quote)}" if query else "")
         request = AWSRequest(method, url, data=body)
         S3SigV4Auth(self._credentials.get_frozen_credentials(), "s3", self._region).add_auth(request)
+        # urllib3 would resolve `.` and `..`, which are ordinary parts of a key; the signature is of the decoded path
+        url = _BEFORE_DOT_SEGMENT.sub("%2F", url)
         return self._exchange(method, url, dict(request.headers), body)
 
     def send_form(self, service: str, form: bytes) -> bytes:

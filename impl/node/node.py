@@ -353,17 +353,30 @@ class Node:
         return applied.generation if chosen.outcome == "applied" and applied is not None else None
 
     async def restore(self, path: str) -> int:
-        """Bring a path's body back to the disks of its replicas; returns its size in bytes. Raises NeverWritten."""
-        head = await self.head(path)
-        if head is None or head.deleted:
-            raise NeverWritten(f"{path!r} was never written, or is deleted")
-        start = 0
-        for ref in head.parts:  # one by one: cut anew, the body of a multipart upload would have other parts
-            await self.store(path, _Pieces(self.body(path, head, start, start + ref.size_bytes), ref.size_bytes), 0)
-            start += ref.size_bytes
+        """Bring a path's body back to the disks of its replicas; returns its size in bytes.
+
+        On return, a write quorum has stored each part that the head names, with its digest verified. Raises
+        NeverWritten, BadBytes if there is no intact copy, NoQuorum, DiskFull, Overloaded.
+        """
+        restored = None
+        for _ in range(BRING_BACK_ATTEMPTS):
+            head = await self.head(path)
+            if head is None or head.deleted:
+                raise NeverWritten(f"{path!r} was never written, or is deleted")
+            if head.parts == restored and not head.is_imported:
+                return head.size_bytes
+            await self._restore_body(path, head)
+            restored = head.parts
+        raise Overloaded(f"{path!r} is changed all the time; slow down")
+
+    async def _restore_body(self, path: str, head: Head) -> None:
+        if head.is_imported and self._tiering is not None:  # ranges are not checked against the archive's checksum
+            await self._tiering.verify(path, head.generation)
+        source = None if self._tiering is None else self._tiering.source(path, head)
+        for ref in head.parts:
+            await self._uploads.spread_again(*self._locate(path), ref, source)
         if head.is_imported:
             await self._write_anew(path, head)
-        return head.size_bytes
 
     async def head(self, path: str) -> Head | None:
         """The path's head, with its inline body if it has one: None if never written, `deleted` for a tombstone."""

@@ -15,6 +15,7 @@ from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
 from impl import metrics
+from impl.archive import encrypted
 from impl.errors import (
     AmberioError,
     ArchiveCorrupted,
@@ -76,6 +77,30 @@ class Fetcher(Collector):
                 (path, f"{_archived_etag(head)} {number}"), self._window, path, slot, head, number
             )
             yield memoryview(window)[max(start - first, 0) : end - first]
+
+    async def verify(self, path: str, head: Head) -> None:
+        """Read the archive's copy of a head's current version, past all caches, and keep nothing of it.
+
+        An imported body has no digest here; it is checked by its etag, and by the archive's checksum if it has one.
+        Raises NotInArchive, ArchiveChanged or ArchiveCorrupted if it is not intact; other ArchiveErrors if unknown.
+        """
+        key = self._settings.key_of(path)
+        fetched = await self._archive.get(key, if_match=_archived_etag(head) if head.is_imported else None)
+        if head.is_imported:
+            async for _ in fetched.chunks:
+                pass
+            return
+        rest = (head.body or b"") + encrypted.trailer(head)
+        expected = (*head.parts, PartRef(sha256([rest]), len(rest)))
+        if fetched.about.size_bytes != (size_bytes := sum(ref.size_bytes for ref in expected)):
+            raise ArchiveCorrupted(f"{key} has {fetched.about.size_bytes} bytes in place of {size_bytes}")
+        pending = bytearray()
+        for ref in expected:
+            while len(pending) < ref.size_bytes and (chunk := await anext(fetched.chunks, None)) is not None:
+                pending += chunk
+            if await asyncio.to_thread(sha256, [bytes(pending[: ref.size_bytes])]) != ref.digest:
+                raise ArchiveCorrupted(f"{key} does not have the bytes of this version")
+            del pending[: ref.size_bytes]
 
     async def _window(self, path: str, slot: int, head: Head, number: int) -> bytes:
         """One window of an imported body, from this disk if it is cached."""

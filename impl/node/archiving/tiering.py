@@ -20,6 +20,7 @@ from impl.background import BackgroundTask
 from impl.errors import (
     AmberioError,
     ArchiveChanged,
+    ArchiveCorrupted,
     ArchiveRefused,
     BadBytes,
     KeyTooLong,
@@ -257,6 +258,22 @@ class Tiering(Collector):
         """Ship a path's head now; returns its generation and key. Raises NeverWritten, and what Shipper does."""
         shipped = await self.refusals.retry(path)
         return shipped.generation, self._settings.key_of(path)
+
+    async def verify(self, path: str, generation: int) -> bool:
+        """Read the archive's copy of this generation of a path. False if the path has been changed or deleted since.
+
+        Raises BadBytes if the copy is missing or damaged, and ArchiveError or NoQuorum if that is unknown.
+        """
+        head = await self.look_for(path)
+        if head is None or head.deleted or head.generation != generation:
+            return False
+        try:
+            await self._fetcher.verify(path, head)
+        except (NotInArchive, ArchiveChanged, ArchiveCorrupted) as error:
+            if await self.look_for(path) != head:
+                return False
+            raise BadBytes(f"the archive has no intact copy: {error}") from error
+        return True
 
     async def envelope(self, path: str) -> str:
         """The envelope of the archive's copy of a path; "" unless there is an encrypted one. Raises ArchiveError."""

@@ -193,7 +193,7 @@ class Ledger:
             head = (await self._serving.reader.chosen_again(entry.path)).head
         for ref in (ref for version in (head.versions if head else ()) for ref in replicated(version.parts)):
             with suppress(AmberioError):  # a part that is lost must not keep the others from being mended
-                await self._serving.uploads.spread_again(entry.slot, group, ref)
+                await self._serving.uploads.spread_again(entry.slot, group, ref, None)
                 await self._throttle.spend(ref.size_bytes)
         return True
 

@@ -223,10 +223,21 @@ class Uploads:
             finally:
                 loan.give_back()
 
-    async def spread_again(self, slot: int, group: ReplicaSet, ref: PartRef) -> None:
-        """Send a part from any replica that has it to all of them. Raises BadBytes, NoQuorum, DiskFull."""
-        part = await self._part(slot, group, ref, None)
-        await self._spreading.put(slot, group, ref.digest, [part], len(part))
+    async def spread_again(self, slot: int, group: ReplicaSet, ref: PartRef, source: Source | None) -> None:
+        """Store a part again in the form that `ref` names, from any verified copy; `source` is the last resort.
+
+        On return it is as durable as after a write. Raises BadBytes, NoQuorum, DiskFull, Overloaded.
+        """
+        loan = self._read_room.loan(lambda: True)
+        try:
+            await loan.take(PART_BYTES, self._timing.part_s)
+            if ref.code is None:
+                part = await self._part(slot, group, ref, source)
+                await self._spreading.put(slot, self.current(slot, group), ref.digest, [part], len(part))
+            else:
+                await self.stripes.store(slot, ref, [await self.stripes.read(slot, ref, range(ref.size_bytes), source)])
+        finally:
+            loan.give_back()
 
     async def recode(self, slot: int, group: ReplicaSet, ref: PartRef, code: Code | None) -> PartRef:
         """Store a part again: as a whole stripe with this code, or replicated. Raises BadBytes, NoQuorum, DiskFull."""
