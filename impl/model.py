@@ -27,6 +27,8 @@ UPLOADS_START: Final = SYSTEM_START + "u/"
 """The prefix of registers of unfinished uploads."""
 UPLOAD_PARTS_START: Final = SYSTEM_START + "p/"
 """The prefix of registers that name the parts of an upload, in the slot of its object."""
+VOLUMES_START: Final = SYSTEM_START + "v/"
+"""The prefix of the journals, maps and extents of volumes."""
 LOGS_START: Final = SYSTEM_START + "logs/"
 """The prefix of registers that record the `log.name` of each log in which the cluster has had a bucket."""
 
@@ -56,6 +58,8 @@ STORED_BYTES: Final = STATE_START + "stored-bytes"
 """The attribute with the size of an encrypted body; a head's `size_bytes` is that of the plaintext."""
 ARCHIVED_ETAG: Final = STATE_START + "archived-etag"
 """The attribute with the archive's etag of an encrypted body that was imported; a head's `etag` is the client's."""
+BODY_SLOT: Final = STATE_START + "body-slot"
+"""The attribute of an upload's part with the slot that holds its bytes: that of its object, not of its register."""
 
 
 def attribute(attributes: Attributes, name: str) -> str:

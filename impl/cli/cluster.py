@@ -7,7 +7,7 @@ import typer
 from rich.text import Text
 
 from impl.cli.declaring import command, group
-from impl.cli.durability import count_copies
+from impl.cli.durability import count_copies, exit_code, notes
 from impl.cli.nodes import WAIT_S, Wait, cluster_status, nodes_table, report_of, reports, restart_and_wait, wait_until
 from impl.cli.output import print_for_people, state, table
 from impl.cli.session import CommandError, Session
@@ -88,10 +88,14 @@ def heal(
     session.show(passes, table(("node", "behind", "healed", "errors", "failures"), rows))
     if not is_whole or any(of.errors or of.failures for of in passes.values()):
         raise typer.Exit(1)
-    if verify and (found := count_copies(session, wait, mends=True)).short:
-        if not session.as_json:
+    if not verify:
+        return
+    found = count_copies(session, wait, mends=True)
+    if not session.as_json:
+        if found.short:
             print_for_people(
                 f"{found.short} of {found.objects} objects still lack a verified copy, such as "
                 f"{found.examples[0].path}; see `amberio durability`"
             )
-        raise typer.Exit(1)
+        print_for_people(*notes(found.kinds))
+    raise typer.Exit(1 if exit_code(found.kinds) else 0)

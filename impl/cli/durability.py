@@ -6,12 +6,13 @@ from typing import Annotated
 import msgspec
 import typer
 
-from impl.api.admin.membership import ObjectDurability
+from impl.api.admin.durability import ObjectDurability
 from impl.cli.declaring import command, group
 from impl.cli.members import membership
 from impl.cli.nodes import Wait, wait_until
 from impl.cli.output import table
 from impl.cli.session import CommandError, Session
+from impl.node.moving.kinds import KINDS, Tallies
 from impl.node.moving.ledger import Durability, Entry
 
 app = group()
@@ -23,27 +24,41 @@ def durability(
     path: Annotated[str | None, typer.Argument(help="One object, as bucket/key.")] = None,
     wait: Wait = 86_400.0,
 ) -> None:
-    """Read and verify every copy, and say how many losses the data survives. Ends with 1 if one is missing."""
+    """Read and verify every copy of every kind of stored data, and say how many losses it survives.
+
+    This reads the whole archive, too. Ends with 1 if a copy or a key is missing or damaged, and otherwise with 2 if
+    something could not be checked.
+    """
     if path is not None:
         one = msgspec.convert(session.admin("GET", "/durability/object", path=path), ObjectDurability)
-        session.show(
-            one,
-            _line(one.copies),
-            f"survives the loss of {one.survives.nodes} nodes or disks, or of {one.survives.racks} racks"
-            if one.survives.nodes >= 0
-            else "cannot be read from the nodes that answer",
-        )
-        raise typer.Exit(1 if one.copies.missing or one.copies.lacks_shards else 0)
+        session.show(one, *([_line(one.copies)] if one.copies else []), *notes(one.kinds), _verdict(one))
+        raise typer.Exit(exit_code(one.kinds))
     found = count_copies(session, wait)
+    kinds = [(kind, of.total, of.damaged, of.unchecked, KINDS[kind]) for kind, of in found.kinds.items()]
     rows = sorted((of.nodes, of.racks, slots) for of, slots in Counter(found.slots.values()).items())
     coded = f", or lack shards; {found.coded} are coded" if found.coded else ""
     session.show(
         found,
-        f"{found.objects} objects, of which {found.short} have fewer than {found.factor} verified copies{coded}\n",
+        table(("kind", "total", "damaged", "not checked", "what it is"), kinds),
+        f"\n{found.objects} objects and records outside the log, of which {found.short} lack one of their "
+        f"{found.factor} copies, or that in the archive{coded}\n",
         table(("survives lost nodes or disks", "survives lost racks", "slots"), rows),
         *map(_line, found.examples),
+        *notes(found.kinds),
     )
-    raise typer.Exit(1 if found.short else 0)
+    raise typer.Exit(exit_code(found.kinds))
+
+
+def exit_code(kinds: Tallies) -> int:
+    """1 if anything is damaged, else 2 if anything is not checked, else 0."""
+    if any(of.damaged for of in kinds.values()):
+        return 1
+    return 2 if any(of.unchecked for of in kinds.values()) else 0
+
+
+def notes(kinds: Tallies) -> list[str]:
+    """The lines that explain tallies."""
+    return [f"{kind}{'' if of.damaged else ', NOT CHECKED'}: {note}" for kind, of in kinds.items() for note in of.notes]
 
 
 def count_copies(session: Session, wait_s: float, *, mends: bool = False) -> Durability:
@@ -63,6 +78,19 @@ def count_copies(session: Session, wait_s: float, *, mends: bool = False) -> Dur
     return counted()
 
 
+def _verdict(one: ObjectDurability) -> str:
+    if one.kinds["keys"].damaged:
+        return "cannot be decrypted"
+    if exit_code(one.kinds) == 2:
+        return "its durability is unknown"
+    if one.copies is None or one.survives is None:
+        return "its log is damaged" if exit_code(one.kinds) else "its log is verified, and it survives what that does"
+    if one.survives.nodes < 0:
+        return "cannot be read from the disks of the nodes that answer"
+    but = ", but not that of the archive" if one.copies.archive and one.copies.archive.is_needed else ""
+    return f"survives the loss of {one.survives.nodes} nodes or disks, or of {one.survives.racks} racks{but}"
+
+
 def _line(entry: Entry) -> str:
     missing = f"; not on {', '.join(entry.missing)}" if entry.missing else ""
     shards = ""
@@ -70,4 +98,7 @@ def _line(entry: Entry) -> str:
         spare = f"{of.spare} spare" if of.survives.nodes >= 0 else "TOO FEW TO READ IT"
         on = ", ".join(of.holders) or "no node"
         shards = f"\n  {of.code}: its weakest stripe has {of.verified} of {of.width} shards, {spare}, on {on}"
-    return f"{entry.path}: verified on {', '.join(entry.verified) or 'no node'}{missing}{shards}"
+    archived = ""
+    if copy := entry.archive:
+        archived = f"\n  {copy.reason or 'verified in the archive'}{'; no node has the body' if copy.is_needed else ''}"
+    return f"{entry.path}: verified on {', '.join(entry.verified) or 'no node'}{missing}{shards}{archived}"

@@ -1,5 +1,7 @@
 """The restore drill: reads the archive as a restore would, and proves that it and the log together lack nothing."""
 
+from typing import Final
+
 from impl.errors import ArchiveCorrupted, NotInArchive, NotReady
 from impl.logtier import heads
 from impl.logtier.cold.manifest import Manifest, Run, breaks
@@ -7,6 +9,8 @@ from impl.logtier.cold.reader import ATTEMPTS_MAX, Cold
 from impl.logtier.reports import DrillReport
 from impl.logtier.tier import Tier
 from impl.logtier.trace import Trace
+
+FETCH_BYTES: Final = 4 * 1024 * 1024
 
 
 class Drill:
@@ -18,7 +22,10 @@ class Drill:
         """The parts that each run has, and those that it needs from earlier ones."""
 
     async def run(self, is_full: bool = False) -> DrillReport:
-        """One drill; if it `is_full`, every byte is read again. Raises what log and archive raise if they are down."""
+        """One drill; if it `is_full`, every byte of the archive and the log is read.
+
+        Raises what log and archive raise if they are down.
+        """
         tier, around = self._tier, self._tier.around
         cold = Cold(around.archive, around.prefix, Trace())  # nothing from a cache counts
         if is_full:
@@ -29,20 +36,35 @@ class Drill:
             problems = [*breaks(manifest.runs), *await self._problems_of_runs(cold, manifest)]
             if problems and not set(manifest.runs) <= set((await cold.refresh())[0].runs):
                 continue  # a compaction came between
+            applied = tier.hot.state.applied
             fetched = await around.log.fetch(manifest.hwm, 0)
             marks, hwm = fetched.marks, manifest.hwm
             faults = {
                 f"the log was trimmed up to {trimmed}, but the archive ends at {hwm}": trimmed > hwm,
                 f"this node has purged up to {purged}, but the archive ends at {hwm}": purged > hwm,
                 f"the archive ends at {hwm}, above the log's low-water mark {marks.lwm}": hwm > marks.lwm,
+                f"the log ends at {marks.last}, but this node has applied {applied}": applied > marks.last,
                 f"the log has another entry {hwm} than the archive": (
                     marks.trimmed <= hwm <= marks.last and fetched.previous != manifest.token
                 ),
             }
             problems += [text for text, is_found in faults.items() if is_found]
+            if is_full:
+                problems += await self._problems_of_log(hwm, marks.last)
             tier.meter.drilled(len(problems), around.clock.now_ms() / 1000)
             return DrillReport(manifest.floor, hwm, marks.last, len(manifest.runs), cold.read_bytes, problems)
         raise NotReady("the archive is compacted faster than the drill can read it; try again")
+
+    async def _problems_of_log(self, after: int, last: int) -> list[str]:
+        """Read the entries that only the log has. Those that are trimmed meanwhile have been shipped."""
+        ordered = self._tier.around.log
+        problems = [f"the log's file {name} has been deleted" for name in await ordered.missing_files()]
+        while after < last:
+            fetched = await ordered.fetch(after, FETCH_BYTES)
+            if not fetched.entries and fetched.marks.trimmed <= after:
+                return [*problems, f"the log lacks entry {after + 1}"]
+            after = max(after + len(fetched.entries), fetched.marks.trimmed)
+        return problems
 
     async def _problems_of_runs(self, cold: Cold, manifest: Manifest) -> list[str]:
         self._proved = {run: self._proved[run] for run in manifest.runs if run in self._proved}

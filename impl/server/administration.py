@@ -1,7 +1,7 @@
 """Wires the admin API, the audit log and the console of a running node."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
@@ -36,7 +36,15 @@ RELAYED_AT_ONCE_MAX: Final = 32
 class Administration:
     """The administration of one node. Its `task` must be started, and `close` called."""
 
-    def __init__(self, settings: Settings, running: Running, process: NodeProcess, identities: Directory) -> None:
+    def __init__(
+        self,
+        settings: Settings,
+        running: Running,
+        process: NodeProcess,
+        identities: Directory,
+        problems: Callable[[], Sequence[str]],
+    ) -> None:
+        """`problems` returns what other services have to add to the node's report."""
         node, clock = running.node, RealClock()
         self._settings = settings
         self._node = node
@@ -46,7 +54,7 @@ class Administration:
         self.relay = Relay(node, self._send)
         directory = settings.audit.directory or settings.node(node.node_id).disks[0].path / "audit"
         self._log = AuditLog(directory, settings.audit.events_max)
-        process.problems = lambda: [self._log.trouble] if self._log.trouble else []
+        process.problems = lambda: [text for text in (self._log.trouble, *problems()) if text]
         self.task = BackgroundTask("audit", self._log.flush, every(clock, AUDIT_EVERY_S), rests_first=True)
         audit = AuditAdmin(self._log, node.node_id, self.relay, clock)
         limits = LimitsAdmin(node, identities, self.relay, clock)

@@ -11,6 +11,7 @@ from impl.access.credentials import KeyRing
 from impl.access.iam.directory import Directory
 from impl.api.admin.buckets import BucketsAdmin
 from impl.api.admin.configuration import ConfigurationAdmin
+from impl.api.admin.durability import DurabilityAdmin
 from impl.api.admin.encryption import EncryptionAdmin
 from impl.api.admin.lifecycle import LifecycleAdmin
 from impl.api.admin.log import LogAdmin
@@ -127,11 +128,15 @@ class Services:
         self.extras = Extras(settings)
 
         log = node.node.log if isinstance(node.node, LoggedNode) else None
-        self.admin = Administration(settings, node, process, directory)
+        durability = DurabilityAdmin(node.node, node.moves, log, cluster_keys, encryption)
+        self.admin = Administration(
+            settings, node, process, directory, lambda: (*rotation.problems(), *durability.problems())
+        )
         admin_routes = self.admin.routes(
             VolumesAdmin(self.block.service, self.admin.relay),
             BucketsAdmin(node.node, quotas, random),
             ConfigurationAdmin(node.node, cluster_keys, random),
+            durability,
             EncryptionAdmin(rotation),
             LifecycleAdmin(s3.buckets),
             LogAdmin(node.node, log, s3.buckets, rotation),

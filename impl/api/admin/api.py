@@ -9,6 +9,7 @@ from impl.api.admin.audit import AuditAdmin
 from impl.api.admin.buckets import BucketsAdmin
 from impl.api.admin.cluster import ClusterAdmin
 from impl.api.admin.configuration import ConfigurationAdmin
+from impl.api.admin.durability import DurabilityAdmin
 from impl.api.admin.encryption import EncryptionAdmin
 from impl.api.admin.endpoints import Endpoint, endpoint, endpoints_of
 from impl.api.admin.identity import IdentityAdmin
@@ -41,6 +42,7 @@ SECTIONS: Final[tuple[type, ...]] = (
     ClusterAdmin,
     NodesAdmin,
     MembershipAdmin,
+    DurabilityAdmin,
     BucketsAdmin,
     VolumesAdmin,
     LimitsAdmin,

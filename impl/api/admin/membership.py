@@ -1,4 +1,4 @@
-"""Changes of membership, their progress, and the durability ledger (docs/membership.md)."""
+"""Changes of membership and their progress (docs/membership.md)."""
 
 from collections import Counter
 from contextlib import suppress
@@ -6,11 +6,9 @@ from contextlib import suppress
 import msgspec
 
 from impl.api.admin.endpoints import endpoint
-from impl.api.admin.relay import OfNode
-from impl.errors import AmberioError, NeverWritten
+from impl.errors import AmberioError
 from impl.node.moving.calls import Progress
 from impl.node.moving.changes import MembershipChange, PaceChange, Plan
-from impl.node.moving.ledger import Durability, Entry, Survives
 from impl.node.moving.moves import Moves
 from impl.protocol.membership import Member, Pace
 
@@ -39,25 +37,6 @@ class MembershipStatus(msgspec.Struct, frozen=True):
     write_quorum: int
     pace: Pace
     members: list[MemberStatus]
-
-
-class Count(OfNode, frozen=True):
-    """With `mends`, objects are sent again to the replicas that lack a good copy."""
-
-    mends: bool = False
-
-
-class OfPath(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """An object: bucket/key."""
-
-    path: str
-
-
-class ObjectDurability(msgspec.Struct, frozen=True):
-    """The copies of an object, and the losses that it survives."""
-
-    copies: Entry
-    survives: Survives
 
 
 class MembershipAdmin:
@@ -103,21 +82,3 @@ class MembershipAdmin:
     async def set_pace(self, asked: PaceChange) -> Pace:
         """Limit, pause or resume moves, or have nodes declared dead that are down for long."""
         return (await self._moves.changes.set_pace(asked)).pace
-
-    @endpoint("POST", "/nodes/{node}/durability", "CountDurability")
-    async def count(self, asked: Count) -> Durability:
-        """Have a node begin to verify all copies of all objects, unless it is doing so."""
-        return self._moves.count_copies(mends=asked.mends)
-
-    @endpoint("GET", "/nodes/{node}/durability", "GetDurability")
-    async def counted(self, asked: OfNode) -> Durability:
-        """A node's last count of verified copies, as far as it has come."""
-        return self._moves.ledger.latest
-
-    @endpoint("GET", "/durability/object", "GetObjectDurability")
-    async def of_object(self, asked: OfPath) -> ObjectDurability:
-        """Verify all copies of one object, with all its versions."""
-        entry = await self._moves.ledger.of_path(asked.path)
-        if entry is None:
-            raise NeverWritten(f"there is no object {asked.path[:200]!r}; name one as bucket/key")
-        return ObjectDurability(entry, self._moves.ledger.survives(entry))

@@ -116,6 +116,9 @@ class Contents:
         self._mark(Marks(seq, seq, seq, max(term, self.marks.term)), token)
         return True
 
+    def missing_files(self) -> list[str]:
+        return self._wal.missing_files()
+
     def _mark(self, marks: Marks, token: int) -> Marks:
         if marks != self.marks:
             self._save(_Marked(marks, token))
@@ -190,6 +193,9 @@ class FileLog:
             return contents.seed(seq, token, term)
 
         return await self._run(begin)
+
+    async def missing_files(self) -> list[str]:
+        return await self._run(Contents.missing_files)
 
     async def close(self) -> None:
         await asyncio.get_running_loop().run_in_executor(self._thread, self._files.close)

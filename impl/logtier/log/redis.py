@@ -119,6 +119,9 @@ class RedisLog:
     async def trim(self, seq: int) -> Marks:
         return Marks(*await self._call("trim", seq))
 
+    async def missing_files(self) -> list[str]:
+        return []  # Redis does not tell
+
     async def seed(self, seq: int, token: int, term: int) -> bool:
         return bool(await self._call("seed", seq, token, term))
 

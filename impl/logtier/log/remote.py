@@ -33,6 +33,7 @@ _ARGUMENTS: Final[dict[str, Any]] = {
     "release": tuple[int],
     "trim": tuple[int],
     "seed": tuple[int, int, int],
+    "missing_files": tuple[()],
 }
 _BROKEN: Final = (OSError, EOFError, msgspec.DecodeError)
 
@@ -122,6 +123,9 @@ class RemoteLog:
 
     async def seed(self, seq: int, token: int, term: int) -> bool:
         return await self._call(bool, "seed", seq, token, term)
+
+    async def missing_files(self) -> list[str]:
+        return await self._call(list[str], "missing_files")
 
     async def close(self) -> None:
         while self._idle:

@@ -100,7 +100,7 @@ async def start_node(
     seeing_room = BackgroundTask("room", opened.room.look, every(common.clock, ROOM_EVERY_S), rests_first=True)
     await rejoiner.trace_loss()
     node = await _node(common, serving, tiering, status, opened.locks)
-    moves = _moves(common, serving, upkeep, striping, node)
+    moves = _moves(common, serving, upkeep, striping, tiering, node)
     server.on_call = moves.calls.serve
     rejoiner.fetch_uploaded = partial(fetch_uploaded, common, serving, moves.calls)
     common.peers.open()
@@ -327,7 +327,9 @@ def _forget_replies(serving: Serving, upkeep: _Upkeep) -> None:
         counting.forget_replies()
 
 
-def _moves(common: Common, serving: Serving, upkeep: _Upkeep, striping: Striping, node: Node) -> Moves:
+def _moves(
+    common: Common, serving: Serving, upkeep: _Upkeep, striping: Striping, tiering: Tiering | None, node: Node
+) -> Moves:
     """The changes of membership; from here on, the node follows them."""
 
     async def before_reporting() -> None:
@@ -336,7 +338,7 @@ def _moves(common: Common, serving: Serving, upkeep: _Upkeep, striping: Striping
 
     serving.replica.before_reporting = before_reporting
     upkeep.collector.is_settled = lambda: common.record.is_kept and common.record.epochs.current.is_settled
-    moves = Moves(common, serving, node, striping, before_reporting)
+    moves = Moves(common, serving, node, striping, tiering, before_reporting)
     moves.epochs.follow(lambda _: _forget_replies(serving, upkeep))
     moves.epochs.follow(moves.follow)
     return moves

@@ -105,12 +105,20 @@ class Progress(msgspec.Struct):
 
 
 class Copy(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A row whose checksums are right. `parts` are those that it needs, which an archived body does not."""
+    """A row whose checksums are right. `parts` are those that it needs in its slot.
+
+    It needs the `evictable` ones only if the archive lacks the body. `archived` is its generation if the archive
+    should hold that, else 0. `uploaded` are the slot and the parts of an unfinished upload's part.
+    """
 
     accepted: Ballot
     is_tombstone: bool
     inline_bytes: int
     parts: tuple[PartRef, ...]
+    evictable: tuple[PartRef, ...] = ()
+    archived: int = 0
+    is_imported: bool = False
+    uploaded: tuple[int, tuple[PartRef, ...]] | None = None
 
 
 class Copies(msgspec.Struct, frozen=True):

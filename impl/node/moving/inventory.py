@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from impl.cluster import wire
 from impl.errors import AmberioError, BadBytes, InternalError, NotReady, RegisterLost
-from impl.model import UPLOAD_PARTS_START, Register
+from impl.model import BODY_SLOT, UPLOAD_PARTS_START, Register, attribute, replicated
 from impl.node.life.wiring import Common
 from impl.node.load import Load
 from impl.node.moving import calls
@@ -123,11 +123,26 @@ class Inventory:
         return Copies(copies, rotten=tuple(rotten))
 
     def _copy(self, path: str, register: Register) -> Copy:
-        versions = register.head.versions if register.head else ()
+        head = register.head
+        if head is None or not (versions := head.versions):
+            return Copy(register.accepted, True, 0, ())
+        if path.startswith(UPLOAD_PARTS_START):
+            slot = attribute(head.attributes, BODY_SLOT)
+            return Copy(register.accepted, False, 0, (), uploaded=(int(slot), head.parts) if slot else None)
         may_be_evicted = self._common.settings.archive.evict_above_bytes and may_evict(register)
-        needed = () if path.startswith(UPLOAD_PARTS_START) else versions[:-1] if may_be_evicted else versions
-        inline_bytes = sum(each.size_bytes for each in versions if not each.parts and not each.is_imported)
-        return Copy(register.accepted, not versions, inline_bytes, tuple(ref for each in needed for ref in each.parts))
+        needed = versions[:-1] if may_be_evicted else versions
+        stripes = (ref for ref in head.parts if may_be_evicted and ref.code is not None)  # shards are never evicted
+        is_archived = head.is_imported or (not head.deleted and register.archived >= head.generation)
+        is_archived &= not any(each.is_imported for each in head.older)  # the archive has no older version
+        return Copy(
+            register.accepted,
+            is_tombstone=False,
+            inline_bytes=sum(each.size_bytes for each in versions if not each.parts and not each.is_imported),
+            parts=(*(ref for each in needed for ref in each.parts), *stripes),
+            evictable=tuple(replicated(head.parts)) if may_be_evicted else (),
+            archived=head.generation if is_archived else 0,
+            is_imported=any(each.is_imported for each in versions),
+        )
 
     def _database_bytes(self) -> int:
         common, size_bytes = self._common, 0

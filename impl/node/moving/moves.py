@@ -4,7 +4,7 @@ In epoch 0 none of this runs.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
 from typing import Final
 
@@ -14,6 +14,7 @@ from prometheus_client.registry import Collector
 
 from impl import metrics
 from impl.background import BackgroundTask, every
+from impl.node.archiving.tiering import Tiering
 from impl.node.life.wiring import Common, Serving
 from impl.node.moving.addresses import addresses
 from impl.node.moving.calls import Calls, GetLoad, Progress
@@ -21,7 +22,7 @@ from impl.node.moving.changes import Changes
 from impl.node.moving.copier import Copier
 from impl.node.moving.driver import Driver
 from impl.node.moving.inventory import Inventory
-from impl.node.moving.ledger import Durability, Ledger
+from impl.node.moving.ledger import Check, Durability, Ledger
 from impl.node.moving.mover import Mover
 from impl.node.moving.register import MembershipRegister
 from impl.node.moving.throttle import Throttle
@@ -41,7 +42,13 @@ class Moves(Collector):
     """One node's part in changes of membership. `quiet` waits for the epoch to be durable, and for floors to rest."""
 
     def __init__(
-        self, common: Common, serving: Serving, node: Node, striping: Striping, quiet: Callable[[], Awaitable[None]]
+        self,
+        common: Common,
+        serving: Serving,
+        node: Node,
+        striping: Striping,
+        tiering: Tiering | None,
+        quiet: Callable[[], Awaitable[None]],
     ) -> None:
         self._common = common
         self.epochs = common.record.epochs
@@ -50,7 +57,7 @@ class Moves(Collector):
         self.changes = Changes(node, common.settings, self.register, self.calls)
         self.progress = progress = Progress()
         self._throttle = throttle = Throttle(self.epochs, common.clock, self._highest_load)
-        self.ledger = Ledger(common, serving, self.calls, throttle, striping)
+        self.ledger = Ledger(common, serving, self.calls, throttle, striping, tiering)
         self.calls.answer = Inventory(common, serving.replica, node.load, progress, quiet).answer
         copier = Copier(common, serving, self.calls)
         new_transfer = partial(Transfer, common, serving.coordinator, copier, self.calls, throttle, progress)
@@ -79,7 +86,7 @@ class Moves(Collector):
             for task in self.tasks:
                 task.start()
 
-    def count_copies(self, *, mends: bool) -> Durability:
+    def count_copies(self, *, mends: bool, checks: Sequence[Check] = ()) -> Durability:
         """Begin a pass of the ledger, unless one that does as much is running; returns it."""
         ledger = self.ledger
         if self._counting is not None and not self._counting.done():
@@ -88,7 +95,7 @@ class Moves(Collector):
             self._counting.cancel()
         factor = self.epochs.current.placement.factor
         ledger.latest = Durability(self._common.clock.now_ms(), factor=factor, mends=mends)
-        self._counting = asyncio.get_running_loop().create_task(ledger.count())
+        self._counting = asyncio.get_running_loop().create_task(ledger.count(checks))
         return ledger.latest
 
     async def close(self) -> None:

@@ -55,6 +55,10 @@ class Wal:
     def segments(self) -> int:
         return len(self._bases)
 
+    def missing_files(self) -> list[str]:
+        """The segments that are no longer in the directory."""
+        return sorted(set(map(_name, self._bases)).difference(self._files.names()))
+
     def append(self, record: bytes) -> int:
         """Add a record, in memory at first; returns its LSN."""
         if self.end - self._bases[-1] >= self._segment_bytes:

@@ -10,13 +10,13 @@ from typing import Final
 import msgspec
 
 from impl.errors import BadBytes, Overloaded
-from impl.model import SYSTEM_START
+from impl.model import VOLUMES_START
 from impl.volumes.log.objects import EMPTY, Backing, Home, Objects, Ref
 from impl.volumes.log.runs import Run, Runs
 from impl.volumes.log.store import Found, each
 from impl.volumes.log.tree import Tree
 
-JOURNALS_START: Final = SYSTEM_START + "v/j/"
+JOURNALS_START: Final = VOLUMES_START + "j/"
 LOADS_MAX: Final = 10
 
 

@@ -8,13 +8,13 @@ import msgspec
 
 from impl.doors import Random
 from impl.errors import BadBytes
-from impl.model import SYSTEM_START
+from impl.model import VOLUMES_START
 from impl.volumes.log.cache import Cache
 from impl.volumes.log.runs import Run
 from impl.volumes.log.store import Found, Store, each
 from impl.volumes.log.trace import Trace
 
-OBJECTS_START: Final = SYSTEM_START + "v/o/"
+OBJECTS_START: Final = VOLUMES_START + "o/"
 MIB: Final = 1024 * 1024
 ENTRY_BYTES: Final = 320
 """The memory that one run or child of a decoded page takes."""

@@ -118,7 +118,7 @@ async def missing_copies(nodes: Sequence[SimNode], groups: Sequence[ReplicaSet])
 
 async def _count(ledger: Ledger, slots: int) -> dict[str, Entry] | None:
     try:
-        pages = ledger.pages(range(slots), with_shards=True, mends=False)
+        pages = ledger.pages(range(slots), is_full=True, mends=False)
         return {entry.path: entry async for entries, _ in pages for entry in entries}
     except AmberioError:
         return None

@@ -47,7 +47,7 @@ from impl.api.s3.wire.errors import (
 from impl.api.s3.wire.shapes import CompletePart
 from impl.doors import Clock
 from impl.logtier.settings import UPLOAD_ID_END
-from impl.model import UPLOAD_PARTS_START, Attributes, Head, PartRef, Stored
+from impl.model import BODY_SLOT, UPLOAD_PARTS_START, Attributes, Head, PartRef, Stored
 from impl.protocol.change import NO_CONDITION, Condition
 from impl.summary import CHECKSUM_TYPE
 
@@ -171,7 +171,7 @@ class Multipart:
             condition=NO_CONDITION,
             write_id=None,
             content_type="",
-            attributes=upload_checksums.of_part(body.checksums),
+            attributes=(*upload_checksums.of_part(body.checksums), (BODY_SLOT, str(self._node.locate(call.path)[0]))),
         )
         try:
             await self._upload(call)

@@ -82,7 +82,7 @@ async def evicted_body_rots(site: Site) -> None:
     await site.stop("n2", "n3")
     await site.must(503, "GET", "only-promised")
     await site.start("n2", "n3")
-    expect("the objects that the ledger calls short", (await site.durability("n1")).short, 0)
+    expect("what the ledger calls short", [each.path for each in (await site.durability("n1")).examples], ["a"])
     await site.delete("a")
 
 

@@ -111,6 +111,9 @@ class Link:
         self._shared.on_trim(await self._shared.marks())
         return marks
 
+    async def missing_files(self) -> list[str]:
+        return []
+
     async def seed(self, seq: int, token: int, term: int) -> bool:
         return await self._ask(lambda log: log.seed(seq, token, term))
 

@@ -1,0 +1,137 @@
+"""Reports of durability (docs/membership.md): the ledger's pass over all registers, the log tier, and the keys."""
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from impl.api.admin.endpoints import endpoint
+from impl.api.admin.relay import OfNode
+from impl.api.encryption.envelope import envelope_of
+from impl.api.encryption.sealed import sealed_in, walk_sealed
+from impl.api.encryption.service import Encryption
+from impl.api.node_face import ObjectNode
+from impl.api.stores import require_all_logs
+from impl.errors import AmberioError, KeyUnavailable, NeverWritten
+from impl.keys.cluster_keys import ClusterKeys
+from impl.keys.master import key_ids_in
+from impl.node.moving.kinds import Tallies, Tally
+from impl.node.moving.ledger import Durability, Entry, Survives, tally
+from impl.node.moving.moves import Moves
+
+if TYPE_CHECKING:
+    from impl.logtier.service import LogService
+
+
+class Count(OfNode, frozen=True):
+    """With `mends`, objects are sent again to the replicas that lack a good copy."""
+
+    mends: bool = False
+
+
+class OfPath(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """An object: bucket/key, exactly as S3 spells it."""
+
+    path: str
+
+
+class ObjectDurability(msgspec.Struct, frozen=True):
+    """The copies of an object, and the losses that they survive; both are null if it is in a logged bucket.
+
+    `kinds` has a tally for each kind of data that it depends on.
+    """
+
+    copies: Entry | None
+    survives: Survives | None
+    kinds: Tallies
+
+
+class DurabilityAdmin:
+    """These operations at one node; `log` is None if it has no log tier."""
+
+    def __init__(
+        self, node: ObjectNode, moves: Moves, log: "LogService | None", keys: ClusterKeys, encryption: Encryption
+    ) -> None:
+        self._node = node
+        self._moves = moves
+        self._log = log
+        self._keys = keys
+        self._encryption = encryption
+
+    @endpoint("POST", "/nodes/{node}/durability", "CountDurability")
+    async def count(self, asked: Count) -> Durability:
+        """Have a node begin to verify all copies of every kind of stored data, unless it is doing so."""
+        return self._moves.count_copies(mends=asked.mends, checks=(self._check_logs, self._check_keys))
+
+    @endpoint("GET", "/nodes/{node}/durability", "GetDurability")
+    async def counted(self, asked: OfNode) -> Durability:
+        """A node's last count of verified copies, as far as it has come."""
+        return self._moves.ledger.latest
+
+    @endpoint("GET", "/durability/object", "GetObjectDurability")
+    async def of_object(self, asked: OfPath) -> ObjectDurability:
+        """Verify all copies of one object, with all its versions, and its keys. Of a logged one, the whole log."""
+        path, ledger = asked.path, self._moves.ledger
+        kinds: Tallies = {"keys": Tally()}
+        entry = None
+        if self._node.is_logged(path):
+            await self._check_logs(kinds)
+        elif entry := await ledger.of_path(path):
+            tally(kinds, entry, lacks_replicas=bool(entry.missing))
+        else:
+            raise _no_object(path)
+        try:
+            head = await self._node.head(path)
+        except AmberioError as error:
+            kinds["keys"].add(is_unchecked=True, note=str(error))
+        else:
+            versions = head.versions if head else ()
+            if entry is None and not versions:
+                raise _no_object(path)
+            for name, value in (pair for version in versions for pair in sealed_in(path, version.attributes)):
+                await self._check_key(kinds["keys"], path, name, value)
+        return ObjectDurability(entry, None if entry is None else ledger.survives(entry), kinds)
+
+    def problems(self) -> Iterator[str]:
+        """The losses that this node knows of, for the health of the cluster."""
+        if lost := self._moves.ledger.latest.lost:
+            yield f"its last count found no copy of {lost} objects; `amberio durability` counts again"
+        if self._log is not None and (trouble := self._log.trouble()):
+            yield trouble
+
+    async def _check_logs(self, kinds: Tallies) -> None:
+        logs = kinds["log"] = Tally()
+        try:
+            if self._log is not None:
+                problems = (await self._log.drill.run(is_full=True)).problems
+                logs.add(is_damaged=bool(problems), note=next(iter(problems), ""))
+            await require_all_logs(self._node)
+        except AmberioError as error:
+            logs.add(is_unchecked=True, note=str(error))
+
+    async def _check_keys(self, kinds: Tallies) -> None:
+        keys = kinds["keys"] = Tally()
+        try:
+            async for path, name, value in walk_sealed(self._node):
+                await self._check_key(keys, path, name, value)
+        except AmberioError as error:
+            keys.add(is_unchecked=True, note=str(error))
+
+    async def _check_key(self, keys: Tally, path: str, name: str, value: str) -> None:
+        """Open a sealed attribute, as a read would."""
+        try:
+            if (envelope := envelope_of(((name, value),))) is None:
+                self._keys.keys.key_of(value).decrypt(value)
+            elif envelope.method.mode == "customer":
+                return
+            else:
+                await self._encryption.open(envelope)
+        except AmberioError as error:
+            is_vault_away = isinstance(error, KeyUnavailable) and not key_ids_in(name, value)
+            keys.add(is_damaged=not is_vault_away, is_unchecked=is_vault_away, note=f"{path}: {error}")
+        else:
+            keys.add()
+
+
+def _no_object(path: str) -> NeverWritten:
+    return NeverWritten(f"there is no object {path[:200]!r}; name one as bucket/key, or none to verify all")

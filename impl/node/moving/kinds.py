@@ -1,0 +1,52 @@
+"""The kinds of stored data. A report of durability has a tally for each, and claims nothing about what it left out."""
+
+from typing import Final, Literal
+
+import msgspec
+
+from impl.model import SYSTEM_START, UPLOAD_PARTS_START, UPLOADS_START, VOLUMES_START
+
+Kind = Literal["objects", "shards", "archive", "uploads", "volumes", "system", "log", "keys"]
+KINDS: Final[dict[Kind, str]] = {
+    "objects": "heads, and the inline and replicated bodies of all versions",
+    "shards": "erasure-coded bodies",
+    "archive": "copies in the archive, with evicted and imported bodies",
+    "uploads": "unfinished multipart uploads, and their parts",
+    "volumes": "journals, maps and extents of volumes",
+    "system": "buckets, identities, catalogs, shares and outboxes",
+    "log": "logged buckets: the log, and its runs in the archive",
+    "keys": "keys that decrypt objects and credentials, except those of SSE-C",
+}
+NOTES_MAX: Final = 20
+
+
+class Tally(msgspec.Struct):
+    """Of the `total` items of a kind, `damaged` ones lack a copy, and `unchecked` ones could not be read.
+
+    `notes` explain the first of these.
+    """
+
+    total: int = 0
+    damaged: int = 0
+    unchecked: int = 0
+    notes: list[str] = []
+
+    def add(self, *, is_damaged: bool = False, is_unchecked: bool = False, note: str = "") -> None:
+        """Count one item."""
+        self.total += 1
+        self.damaged += is_damaged
+        self.unchecked += is_unchecked
+        if note and len(self.notes) < NOTES_MAX:
+            self.notes.append(note)
+
+
+Tallies = dict[Kind, Tally]
+
+
+def kind_of(path: str) -> Kind:
+    """The kind of a register."""
+    if path.startswith((UPLOADS_START, UPLOAD_PARTS_START)):
+        return "uploads"
+    if path.startswith(VOLUMES_START):
+        return "volumes"
+    return "system" if path.startswith(SYSTEM_START) else "objects"
