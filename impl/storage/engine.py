@@ -242,6 +242,15 @@ class Engine(View, Protocol):
         """Verify `count` pages of its own structures, from any thread: how many there were, and if all are valid."""
         ...
 
+    @property
+    def needs_structure_check(self) -> bool:
+        """Whether `check_file` has left something that only `check_structure` can decide."""
+        ...
+
+    def check_structure(self, is_cancelled: Callable[[], bool]) -> bool:
+        """Verify its own structures as a whole. From any thread if it `has_snapshots`, else between commits."""
+        ...
+
     def repair(self, slot_of: Callable[[str], int], *, keep: bool) -> list[str]:
         """Rebuild after RottenPages; returns the paths of lost registers. With `keep`, what has rotted is kept."""
         ...

@@ -5,6 +5,7 @@ A query sees the last commit, and does not wait for steps in flight. Steps and r
 """
 
 import asyncio
+import threading
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from typing import TypeVar
@@ -109,9 +110,21 @@ class Queries(OpenedDisk):
         read, is_right = await self._ask_reader(lambda _: check())
         if not is_right:  # or it was just being written: look again where nothing writes meanwhile
             read, is_right = await self._ask(lambda: self._writer.between_commits(self._loop, check))
+        if not read and self.engine.needs_structure_check:  # once, at the end of a pass
+            is_right = await self._check_structure()
         if not is_right:
             await self._ask(lambda: asyncio.shield(self.mended()))
         return read
+
+    async def _check_structure(self) -> bool:
+        cancelled = threading.Event()
+        check = partial(self.engine.check_structure, cancelled.is_set)
+        try:
+            if self.engine.has_snapshots:  # it may take minutes, for which neither reads nor commits must wait
+                return await self._ask(lambda: self._loop.run_in_executor(None, check))
+            return await self._ask(lambda: self._writer.between_commits(self._loop, check))
+        finally:
+            cancelled.set()
 
     def found_rotten(self, rows: Sequence[RottenRow]) -> None:
         """Handle rows that were found to have rotted."""

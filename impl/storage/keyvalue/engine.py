@@ -8,7 +8,7 @@ import msgspec
 
 from impl.errors import ConfigError, Damaged, DiskFull, InternalError
 from impl.model import Ballot, Register
-from impl.storage.engine import Batch, DiskState, Put, RottenPages
+from impl.storage.engine import Batch, DiskState, Put
 from impl.storage.keyvalue import records
 from impl.storage.keyvalue.backend import Backend, Changes
 from impl.storage.keyvalue.index import LOST, Entry, entry_of
@@ -35,6 +35,7 @@ class KeyValueEngine(KeyValueView):
     """Reads and verifies all that the backend holds; raises Damaged, ConfigError, InternalError."""
 
     has_snapshots = False
+    needs_structure_check = True
 
     def __init__(self, backend: Backend) -> None:
         super().__init__(Contents(backend))
@@ -109,8 +110,22 @@ class KeyValueEngine(KeyValueView):
     def check_file(self, first: int, count: int) -> tuple[int, bool]:
         return 0, True  # its indexes are in memory
 
+    def check_structure(self, is_cancelled: Callable[[], bool]) -> bool:
+        checksums = self._contents.checksums
+        kinds: dict[str, type] = {NODE: Node} | {f"{FLOORS}{slot}": Register for slot in self._state.floors}
+        try:
+            for key in filter(checksums.__contains__, kinds):
+                self._contents.get(key, kinds[key])
+            if checksums:
+                records.unpack(DIGEST, self._backend.get(DIGEST), Digest)
+        except BadRecord:
+            return False
+        return True
+
     def repair(self, slot_of: Callable[[str], int], *, keep: bool) -> list[str]:
-        raise RottenPages(f"{self.place} has rotted, and this engine cannot rebuild it")
+        """Write the records that `check_structure` reads again, from memory."""
+        self.commit(Batch(floors=self._state.floors, lives=self._state.lives))
+        return []
 
     def close(self) -> None:
         try:

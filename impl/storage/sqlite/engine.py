@@ -1,8 +1,9 @@
 """The engine `sqlite`: implements `impl/storage/engine.py`, which documents it, and translates APSW's errors."""
 
 from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
+from typing import Final
 
 import apsw
 
@@ -12,6 +13,8 @@ from impl.storage.engine import Batch, DiskState, Loaded, RottenRow, Scan, Waiti
 from impl.storage.layout import replacement
 from impl.storage.sqlite import database, mending, pages, scans
 from impl.storage.sqlite.transactions import transaction
+
+_STEPS_BETWEEN_POLLS: Final = 100_000
 
 
 @contextmanager
@@ -118,6 +121,7 @@ class Sqlite(SqliteView):
         self.place = file
         self.has_snapshots = vfs is None
         self._vfs = vfs
+        self.needs_structure_check = False
         self._log_pages = 0
         self._log_pages_max = log_pages_max or database.WAL_PAGES_MAX
         self.connection.set_wal_hook(self._log_grew)
@@ -161,7 +165,20 @@ class Sqlite(SqliteView):
 
     @_translated()
     def check_file(self, first: int, count: int) -> tuple[int, bool]:
-        return pages.check_file(self.place, self._vfs, first, count)
+        checked = pages.check_file(self.place, self._vfs, first, count)
+        self.needs_structure_check |= checked.has_gaps
+        return checked.read, checked.is_right
+
+    @_translated()
+    def check_structure(self, is_cancelled: Callable[[], bool]) -> bool:
+        self.needs_structure_check = False
+        if self._vfs is not None:
+            self.connection.release_memory()  # or pages would come from its cache
+            return pages.check_structure(self.connection)
+        with closing(apsw.Connection(str(self.place), flags=apsw.SQLITE_OPEN_READONLY)) as connection:
+            connection.set_busy_timeout(database.BUSY_MS)
+            connection.set_progress_handler(is_cancelled, _STEPS_BETWEEN_POLLS)
+            return pages.check_structure(connection)
 
     @_translated()
     def repair(self, slot_of: Callable[[str], int], *, keep: bool) -> list[str]:

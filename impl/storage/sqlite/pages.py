@@ -5,11 +5,14 @@ it of a table, an index or the free list. So rotten data is never taken for what
 disk error, `is_damage`, as is one on a sector that cannot be read; `mending.py` deals with both. The log has its own
 checksums, which SQLite verifies when it finds a log at a start: see `log_end.py`.
 
+A page of zeros has the right checksum, and an intact database may have such pages: free ones, those that are still in
+the log, and the end of a body of zeros. Only the structure tells them from a page that was wiped: `check_structure`.
+
 The extension makes itself the default VFS of this process. A simulated disk has its own VFS, with its own checks.
 """
 
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import apsw
 import apsw.sqlite_extra
@@ -22,8 +25,19 @@ CHECKSUM_BYTES: Final = 8
 _VFS: Final = "cksmvfs"
 _DAMAGE: Final = (apsw.SQLITE_IOERR_DATA, apsw.SQLITE_IOERR_CORRUPTFS)
 """SQLite's codes for a wrong checksum, and for EIO while reading."""
+_ZEROS: Final = bytes(PAGE_BYTES)
+_PAGE_COUNT: Final = slice(28, 32)
+"""The number of pages, in the header of a database (SQLite's file format, section 1.3)."""
 _UNREADABLE: Final = b"\xff" * PAGE_BYTES
 """What replaces an unreadable page. Its checksum is wrong, whereas that of a page of zeros would be right."""
+
+
+class Checked(NamedTuple):
+    """How many pages were `read`, and whether all checksums are right. `has_gaps`: some are zeros, or cut off."""
+
+    read: int
+    is_right: bool
+    has_gaps: bool
 
 
 def _register() -> None:
@@ -50,17 +64,20 @@ def need_checksums() -> None:
         )
 
 
-def check_file(file: Path, vfs: str | None, first: int, count: int) -> tuple[int, bool]:
+def check_file(file: Path, vfs: str | None, first: int, count: int) -> Checked:
     """Read `count` pages of a database from its file, starting with page `first` (0, 1…).
 
-    Returns how many there were, and whether all are valid. It can run beside a writer. SQLite opens the file, because
-    closing it in any other way would release SQLite's locks.
+    It can run beside a writer. SQLite opens the file, because closing it in any other way would release
+    SQLite's locks.
     """
-    read, is_right = 0, True
+    read, is_right, has_gaps = 0, True, False
     opened = apsw.VFSFile(vfs or "", str(file), [apsw.SQLITE_OPEN_MAIN_DB | apsw.SQLITE_OPEN_READONLY, 0])
     try:
-        opened.xRead(PAGE_BYTES, 0)  # from the first page the extension learns that there are checksums
-        while read < count and opened.xRead(PAGE_BYTES, (first + read) * PAGE_BYTES):
+        header = opened.xRead(PAGE_BYTES, 0)  # from the first page the extension learns that there are checksums
+        size_bytes = opened.xFileSize()
+        has_gaps = size_bytes < max(int.from_bytes(header[_PAGE_COUNT]), 1) * PAGE_BYTES
+        while read < count and (page := opened.xRead(PAGE_BYTES, (first + read) * PAGE_BYTES)):
+            has_gaps |= page == _ZEROS
             read += 1
     except apsw.IOError as error:
         if not is_damage(error):
@@ -68,7 +85,20 @@ def check_file(file: Path, vfs: str | None, first: int, count: int) -> tuple[int
         read, is_right = count, False
     finally:
         opened.xClose()
-    return read, is_right
+    return Checked(read, is_right, has_gaps)
+
+
+def check_structure(connection: apsw.Connection) -> bool:
+    """Whether all trees, their overflow chains and the free list are whole, and the indexes match the rows.
+
+    It reads the whole database as of one commit, the log included. Raises apsw.Error unless that `is_damage`.
+    """
+    try:
+        return connection.execute("PRAGMA integrity_check(1)").fetchall() == [("ok",)]
+    except apsw.Error as error:
+        if not is_damage(error) and not isinstance(error, apsw.NotADBError):
+            raise
+        return False
 
 
 def make_readable(file: Path, vfs: str | None) -> None:

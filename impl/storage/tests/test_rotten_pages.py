@@ -141,7 +141,7 @@ def test_a_page_that_is_just_being_written_has_not_rotted(
     torn, check_file = with_rotten(kept, tmp_path / "torn", "registers"), pages.check_file
     looks: list[bool] = []
 
-    def beside_a_writer(file: Path, *asked: Any) -> tuple[int, bool]:
+    def beside_a_writer(file: Path, *asked: Any) -> pages.Checked:
         is_torn = not threading.current_thread().name.startswith("registers-writer")
         found = check_file(torn if is_torn else file, *asked)
         looks.append(found[1])

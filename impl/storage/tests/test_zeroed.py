@@ -1,0 +1,119 @@
+"""The scrub notices what is zeroed or cut off, in every engine, and does not take harmless zeros for that."""
+
+import asyncio
+import shutil
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+
+import apsw
+import pytest
+
+from impl.doors import RealDisk
+from impl.model import Ballot, Register, vacant
+from impl.storage.engine import Batch, Engine, RottenRow
+from impl.storage.files import Files
+from impl.storage.keyvalue.engine import KeyValueEngine
+from impl.storage.sqlite import database
+from impl.storage.sqlite.engine import Sqlite
+from impl.storage.sqlite.pages import PAGE_BYTES
+from impl.storage.tests.rig import accepting, opened
+from impl.storage.tests.test_rotten_pages import scrub
+
+BODIES = {"k" * 1080: b"its index entries overflow", "large": b"x" * 14_000, "zeros": bytes(14_000)}
+BODIES |= {f"{number:02}" + "/long" * 40: b"small" for number in range(24)}
+
+
+@pytest.fixture(scope="module")
+def intact(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A database with interior, leaf, overflow and free pages."""
+    file = tmp_path_factory.mktemp("intact") / "registers.db"
+
+    async def fill() -> None:
+        async with opened(file.parent) as store:
+            for path, body in BODIES.items():
+                await store.apply(path, 0, accepting(path, 7, body))
+            await store.keep_imported_part("imported", "etag", 1, "d" * 9 * PAGE_BYTES)
+
+    asyncio.run(fill())
+    with closing(database.open_database(file)) as connection:
+        connection.execute("DELETE FROM imported; DELETE FROM events")
+    return file
+
+
+def zero(file: Path, page: int) -> None:
+    with file.open("r+b") as opened_file:
+        opened_file.seek(page * PAGE_BYTES)
+        opened_file.write(bytes(PAGE_BYTES))
+
+
+def passes_scrub(engine: Engine) -> bool:
+    if not engine.check_file(0, 10_000)[1]:
+        return False
+    if engine.needs_structure_check and not engine.check_structure(lambda: False):
+        return False
+    return not any(isinstance(row, RottenRow) for row in engine.page("", 1000, with_bodies=True))
+
+
+def pages_of(file: Path, condition: str) -> set[int]:
+    with closing(apsw.Connection(str(file))) as connection:
+        return {page for (page,) in connection.execute(f"SELECT pageno - 1 FROM dbstat WHERE {condition}")}
+
+
+def test_a_zeroed_page_is_noticed_if_and_only_if_it_was_in_use(intact: Path, tmp_path: Path) -> None:
+    content, file, noticed = intact.read_bytes(), tmp_path / intact.name, set()
+    pages = range(len(content) // PAGE_BYTES)
+    in_use = pages_of(intact, "true") | {int.from_bytes(content[32:36]) - 1}  # with the trunk of the free list
+    blank = {page for page in pages if not any(content[page * PAGE_BYTES : (page + 1) * PAGE_BYTES])}
+    assert blank & in_use and set(pages) - in_use
+    for page in pages:
+        file.write_bytes(content)
+        with closing(Sqlite(file)) as engine:
+            zero(file, page)
+            noticed |= set() if passes_scrub(engine) else {page}
+    assert noticed == in_use - blank
+
+
+def test_a_database_that_is_cut_off_is_noticed(intact: Path, tmp_path: Path) -> None:
+    with closing(Sqlite(file := Path(shutil.copy(intact, tmp_path)))) as engine:
+        file.write_bytes(intact.read_bytes()[:-PAGE_BYTES])
+        assert not passes_scrub(engine)
+
+
+def test_pages_that_a_crashed_checkpoint_left_empty_are_no_damage(intact: Path, tmp_path: Path) -> None:
+    connection = database.open_database(file := Path(shutil.copy(intact, tmp_path)))
+    connection.execute("INSERT INTO imported VALUES ('a', 'b', 1, ?)", ("d" * 30 * PAGE_BYTES,))
+    database.abandon(connection)
+    zero(file, file.stat().st_size // PAGE_BYTES + 5)
+    with closing(Sqlite(file)) as engine:
+        assert passes_scrub(engine)
+
+
+def test_the_scrub_rebuilds_zeroed_indexes_and_loses_nothing(intact: Path, tmp_path: Path) -> None:
+    async def story(directory: Path) -> None:
+        async with opened(directory) as store:
+            await scrub(store)
+            assert {path: head.body for path in BODIES if (head := (await store.read(path)).head)} == BODIES
+            assert store.engine.check_structure(lambda: False)
+
+    for page in pages_of(intact, "name IN (SELECT name FROM sqlite_master WHERE type = 'index')"):
+        (directory := tmp_path / str(page)).mkdir()
+        zero(Path(shutil.copy(intact, directory)), page)
+        asyncio.run(story(directory))
+
+
+@pytest.mark.parametrize("damage", [lambda content: bytes(len(content)), lambda content: content[:-3], lambda _: b""])
+@pytest.mark.parametrize("record", ["node", "digest", "floors/3"])
+def test_the_own_records_of_the_engine_files_are_checked_and_written_again(
+    tmp_path: Path, record: str, damage: Callable[[bytes], bytes]
+) -> None:
+    with closing(KeyValueEngine(Files(tmp_path, RealDisk()))) as engine:
+        engine.commit(Batch(numbers={"life": 1}, floors={3: Register(Ballot(1, "n1"), head=vacant(4))}))
+        engine.checkpoint()
+        assert passes_scrub(engine)
+        file = tmp_path / "records" / f"{record}.rec"
+        file.write_bytes(damage(file.read_bytes()))
+        assert not passes_scrub(engine)
+        engine.repair(lambda _: 0, keep=False)
+    with closing(KeyValueEngine(Files(tmp_path, RealDisk()))) as again:
+        assert again.state() == engine.state()
