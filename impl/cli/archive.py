@@ -20,7 +20,10 @@ app = group("Show the archive's lag; ship objects there, and restore them.")
 
 @command(app, "archive lag")
 def lag(session: Session) -> None:
-    """Show what waits for the archive on each node. Ends with 1 if the archive does not answer."""
+    """Show what waits for the archive on each node. Ends with 1 if the archive does not answer.
+
+    These are the nodes' queues. `amberio durability` verifies what the archive holds.
+    """
     found, is_whole = reports(session)
     lags = {node: report.archive for node, report in found.items() if report.archive is not None}
     if not lags:

@@ -16,6 +16,7 @@ from impl.cli.session import CommandError, Session
 from impl.config.file import load
 from impl.config.settings import NodeSettings
 from impl.host.progress import progress
+from impl.storage.layout import NEEDS_ARCHIVE
 
 File = Annotated[Path, typer.Argument(help="The backup.")]
 Config = Annotated[Path, typer.Option("--config", "--conf", metavar="FILE", help="The node's configuration.")]
@@ -35,13 +36,18 @@ def back_up_node(
     as_json: AsJson = False,
 ) -> None:
     """Copy all disks of a stopped node into a file. Run it on the node's machine."""
-    own = load(config, os.environ).node(node)
+    settings = load(config, os.environ)
+    own = settings.node(node)
     if node_backup.has_stripes(own) and not all_stopped:
         raise CommandError(
             "this cluster uses erasure coding, so copies that are made one after the other would not fit together; "
             "stop all nodes until each is copied, and say so with --all-stopped"
         )
     _copy(node_backup.back_up, own, file, as_json)
+    if settings.log.backend != "none":
+        warn("not in the backup: logged buckets, which are in the log and the archive")
+    if any((disk.path / NEEDS_ARCHIVE).exists() for disk in own.disks):
+        warn("not in the backup: evicted and imported bodies, which only the archive has")
 
 
 @command(restore_app, "restore node n1.zip --conf config.yaml --node n1", name="node")

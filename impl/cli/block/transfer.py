@@ -126,6 +126,8 @@ class Backups:
         """Back a snapshot up, as the admin API describes it. Returns the number of bytes stored."""
         if since is not None and self._manifest(since["name"]).created_ms != since["created_ms"]:
             raise CommandError(f"the backup {since['name']} is of another snapshot with that name; leave --since out")
+        if since is not None:
+            self._require_complete(since["name"])
         digests, stored_bytes = [], 0
         for body in map(msgspec.msgpack.encode, deltas):
             digests.append(hashlib.sha256(body).hexdigest())
@@ -138,13 +140,27 @@ class Backups:
 
     def load(self, name: str) -> tuple[int, Iterator[Pieces]]:
         """The size that restoring a snapshot needs, and all deltas that lead to it."""
+        chain = self._chain(name)
+        deltas = (self._delta(each, digest) for each in reversed(chain) for digest in chain[each].deltas)
+        return max(each.size_bytes for each in chain.values()), deltas
+
+    def _require_complete(self, name: str) -> None:
+        """Raises CommandError unless all deltas that a backup needs are there. Their bytes are not read."""
+        for each, manifest in self._chain(name).items():
+            for place in (self._place(each, digest) for digest in manifest.deltas):
+                try:
+                    self._s3.head_object(**place)
+                except self._s3.exceptions.ClientError as error:
+                    raise CommandError(f"the backup {name} needs {place['Key']}: {error}; leave --since out") from None
+
+    def _chain(self, name: str) -> dict[str, Manifest]:
+        """The manifests of a backup and of those that it builds on, newest first."""
         chain = {name: (manifest := self._manifest(name))}
         while (since := manifest.since) is not None:
             if since in chain:
                 raise CommandError(f"the backup {since} builds on itself; restore another")
             chain[since] = manifest = self._manifest(since)
-        deltas = (self._delta(each, digest) for each in reversed(chain) for digest in chain[each].deltas)
-        return max(each.size_bytes for each in chain.values()), deltas
+        return chain
 
     def _manifest(self, name: str) -> Manifest:
         try:
