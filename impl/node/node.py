@@ -187,12 +187,19 @@ class Node:
         """The envelope of the archive's copy of a path; "" unless there is an encrypted one. Raises ArchiveError."""
         return "" if self._tiering is None else await self._tiering.envelope(path)
 
-    async def rearchive(self, path: str) -> None:
-        """Replace the archive's copy of a path with its head. An imported object is restored first, to be shipped."""
-        if self._tiering is not None and (head := await self.head(path)) is not None:
-            if head.is_imported:  # otherwise it counts as shipped
-                await self.restore(path)
-            await self._tiering.archive(path)
+    async def rearchive(self, path: str) -> int:
+        """Replace the archive's copy of a path; returns the generation shipped. Raises what a write and a shipment do.
+
+        What is imported, or labelled with the head's generation, counts as shipped. So the path gets a new generation.
+        """
+        assert self._tiering is not None, "the caller has found a copy in the archive"
+        head = await self.head(path)
+        if head is not None and head.is_imported:
+            await self.restore(path)
+        elif head is not None and not head.deleted and await self._tiering.is_held(path, head):
+            same = Condition("generation_is", generation=head.generation)
+            await self.amend(path, condition=same, write_id=None, version=head.version, attributes=head.attributes)
+        return (await self._tiering.archive(path))[0]
 
     async def await_log_shipped(self) -> None:
         """Wait until the archive has all entries of the log so far, if there is a log. Raises NotReady."""

@@ -20,7 +20,7 @@ from impl.api.iam import sts, tenants
 from impl.api.iam.call import Call
 from impl.api.iam.operations import ROWS, check_not_narrowed, perform
 from impl.api.iam.wire import Parameters, Result, as_json, as_xml
-from impl.api.node_face import Node
+from impl.api.node_face import ObjectNode
 from impl.api.s3.path_queues import PathQueues
 from impl.api.s3.wire import error_answers
 from impl.errors import AmberioError, Overloaded
@@ -46,7 +46,7 @@ _LEFT_TO_SESSIONS: Final = {
 class IamApi:
     """IAM and STS on one node. `issuers` are the URLs that accounts may register as OpenID Connect providers."""
 
-    def __init__(self, node: Node, verifier: Verifier, issuers: tuple[str, ...] = ()) -> None:
+    def __init__(self, node: ObjectNode, verifier: Verifier, issuers: tuple[str, ...] = ()) -> None:
         assert verifier.directory is not None
         self._verifier = verifier
         self._directory = verifier.directory

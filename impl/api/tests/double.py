@@ -82,6 +82,7 @@ class NodeDouble:
         self.now_ms = NOW_MS
         self.cold_tier = None
         self.log_name = None
+        self.not_imported: set[str] = set()
 
     async def restore(self, path: str) -> int:
         return self.heads[path].size_bytes
@@ -96,13 +97,13 @@ class NodeDouble:
         return (self,)
 
     async def awaits_import(self, prefix: str) -> bool:
-        return False
+        return any(path.startswith(prefix) for path in self.not_imported)
 
     async def archived_envelope(self, path: str) -> str:
         return ""
 
-    async def rearchive(self, path: str) -> None:
-        pass
+    async def rearchive(self, path: str) -> int:
+        return self.heads[path].generation
 
     async def await_log_shipped(self) -> None:
         pass

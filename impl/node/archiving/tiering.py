@@ -259,6 +259,10 @@ class Tiering(Collector):
         shipped = await self.refusals.retry(path)
         return shipped.generation, self._settings.key_of(path)
 
+    async def is_held(self, path: str, head: Head) -> bool:
+        """Whether the archive's copy of a path is labelled as this head's. Raises ArchiveError."""
+        return await self._shipper.is_held(path, head)
+
     async def verify(self, path: str, generation: int) -> bool:
         """Read the archive's copy of this generation of a path. False if the path has been changed or deleted since.
 

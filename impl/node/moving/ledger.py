@@ -29,6 +29,7 @@ from impl.node.life.wiring import Common, Serving
 from impl.node.moving.calls import Calls, CheckPart, CheckRows, Copies, Copy, outcomes
 from impl.node.moving.kinds import KINDS, Kind, Tallies, Tally, kind_of
 from impl.node.moving.throttle import Throttle
+from impl.node.node import Node
 from impl.node.striping.holders import copies_in
 from impl.node.striping.wiring import Striping
 from impl.protocol import striping
@@ -118,8 +119,11 @@ class Ledger:
         calls: Calls,
         throttle: Throttle,
         stripes: Striping,
+        *,
+        node: Node,
         tiering: Tiering | None,
     ) -> None:
+        self._node = node
         self._tiering = tiering
         self._epochs = common.record.epochs
         self._serving = serving
@@ -156,6 +160,8 @@ class Ledger:
 
     async def of_path(self, path: str) -> Entry | None:
         """The entry of one object; None if there is no such object. Raises NoQuorum."""
+        # Single rows may come from memory, but a page is read from the disks, and its corrupt rows are dealt with.
+        await self._calls.ask_all(self._locate(path)[1].nodes, CheckRows(_just_before(path)), Copies)
         answers = await self._ask(CheckRows(only=(path,)), [self._locate(path)[0]])
         return next(iter(await self._entries([path], answers, is_full=True, mends=False)), None)
 
@@ -233,16 +239,15 @@ class Ledger:
     async def _with_archive(self, entry: Entry, generation: int, mends: bool) -> Entry:
         """Unless the archive's copy is verified, only the replicas count that have the whole body themselves."""
         archive = await self._in_archive(entry.path, generation)
-        if mends and self._tiering is not None and archive is not None and archive.state == "damaged":
-            with suppress(AmberioError):
-                await self._tiering.archive(entry.path)
-            archive = await self._in_archive(entry.path, generation)
         # the rows again: the path may have been written, or its parts evicted, since they were read
         answers = await self._calls.ask_all(entry.verified, CheckRows(only=(entry.path,)), Copies)
         copies = self._copies(entry.path, answers)
         whole: tuple[str, ...] = ()
         for node in (node for node, copy in copies.items() if not copy.is_imported):
             whole += await self._holding([node], entry.slot, copies[node].evictable)
+        if mends and whole and archive is not None and archive.state == "damaged":
+            with suppress(AmberioError):  # it is reported as it was
+                archive = await self._in_archive(entry.path, await self._node.rearchive(entry.path))
         if archive is not None:
             entry = replace(entry, archive=replace(archive, is_needed=not whole))
             if archive.state == "verified":
@@ -370,6 +375,12 @@ def tally(kinds: Tallies, entry: Entry, *, lacks_replicas: bool) -> bool:
         note = f"{entry.path}: {archive.reason}" if is_unchecked else ""
         kinds.setdefault("archive", Tally()).add(is_damaged=damage["archive"], is_unchecked=is_unchecked, note=note)
     return any(damage.values())
+
+
+def _just_before(path: str) -> str:
+    """A text that sorts before a path, with hardly room for another one between them."""
+    last = ord(path[-1]) if path else 0
+    return path[:-1] if last in (0, 0xE000) else f"{path[:-1]}{chr(last - 1)}\U0010ffff"  # no surrogate
 
 
 def _weakest(losses: Collection[Survives]) -> Survives:

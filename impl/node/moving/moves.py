@@ -57,7 +57,7 @@ class Moves(Collector):
         self.changes = Changes(node, common.settings, self.register, self.calls)
         self.progress = progress = Progress()
         self._throttle = throttle = Throttle(self.epochs, common.clock, self._highest_load)
-        self.ledger = Ledger(common, serving, self.calls, throttle, striping, tiering)
+        self.ledger = Ledger(common, serving, self.calls, throttle, striping, node=node, tiering=tiering)
         self.calls.answer = Inventory(common, serving.replica, node.load, progress, quiet).answer
         copier = Copier(common, serving, self.calls)
         new_transfer = partial(Transfer, common, serving.coordinator, copier, self.calls, throttle, progress)
