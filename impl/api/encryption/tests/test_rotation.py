@@ -153,6 +153,13 @@ def test_paths_that_fail_are_named_and_keep_the_key_but_hold_up_no_other(
     assert {rig.read(path) for path in "abc"} == {b"first"} and not rig.rotation.obstacles
 
 
+def test_no_key_is_retired_while_objects_wait_to_be_imported(rig: Rig) -> None:
+    rig.not_imported.add("b")
+    asyncio.run(rig.rotate())
+    with pytest.raises(KeyUnavailable, match="the cluster uses"):
+        rig.read("a")
+
+
 def test_an_abandoned_key_that_is_found_again_is_rotated_before_it_is_called_retired(rig: Rig) -> None:
     (key_id,) = asyncio.run(rig.rotation.keys.canary())
     rig.rotation.take_over(keys_of(rig, "new").keys)

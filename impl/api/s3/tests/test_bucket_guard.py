@@ -64,6 +64,9 @@ class Registers:
             await asyncio.sleep(0)
         return everybody.result()
 
+    async def awaits_import(self, prefix: str) -> bool:
+        return False
+
     async def head(self, path: str) -> Head | None:
         await self._turn()
         return self.heads.get(path)
