@@ -201,11 +201,11 @@ async def refusal_comes_late(site: Site) -> None:
 
 
 async def import_meets_an_outage(site: Site) -> None:
-    """While an import waits for the archive, a path that may be there is not called missing. Buckets can be made."""
+    """While an import waits for the archive, no path that may be there is called missing, nor its bucket free."""
     site.bodies |= OLD
     site.archive.faults.outage = "refuses"
     await site.must(503, "GET", "unknown")
-    await site.must(200, "PUT", "/new")
+    await site.must(503, "PUT", "/new")
     await site.change("limit 1000000")
     site.archive.faults.outage = None
     await asyncio.sleep(A_WHILE_S)
