@@ -130,6 +130,6 @@ async def test_a_new_bucket_has_nothing_of_an_earlier_one_of_its_name(lake: Lake
 async def test_the_tables_of_a_bucket_that_may_only_be_hidden_are_kept(lake: Lake) -> None:
     await lake.put("/logs/not-configured", b"")
     hidden = lake.node.heads.pop("/b/lake")
-    await upkeep.look(lake.catalog)
+    await upkeep.look(lake.catalog, DOCUMENTS)
     lake.node.heads["/b/lake"] = hidden
     assert await lake.metadata()
