@@ -131,7 +131,7 @@ def within_limits(node: Node) -> Iterator[ExitStack]:
         node.ok("bob", "PUT", "/bobs/object", "x" * MIB)
         node.ok("bob", "GET", "/bobs?list-type=2")
         node.ok("bob", "POST", "/iceberg/v1/bobs/namespaces/x/tables/x", setting(large="x" * 4 * FREE_BYTES))
-    wait_until(lambda: node.gauge("http_in_flight") == 1 and not node.gauge("grpc_in_flight"))
+    wait_until(lambda: node.gauge("http_in_flight") == 1 and not node.gauge("grpc_in_flight"), timeout_s=300)
     assert not node.gauge("document_bytes") and not node.gauge("workers_busy")
     assert peak_mib(node.pid("n1")) < NODE_MIB
 

@@ -16,8 +16,8 @@ from impl.api.s3.wire.form_upload import FormFile
 from impl.errors import AmberioError
 from impl.request_scope import reserve
 
-HASHED_AT_ONCE_BYTES: Final = 1024 * 1024
-"""How much is hashed at a time on a thread, while the next bytes are being received."""
+HASHED_AT_ONCE_BYTES: Final = 256 * 1024
+"""How much is hashed at a time on a thread, while the next bytes arrive. Each upload holds this outside any budget."""
 
 PIECES_MAX: Final = 1024
 """The most pieces that are hashed or joined at a time, whatever their size: a body may arrive in chunks of one byte."""
