@@ -1,6 +1,7 @@
-"""Stops a computation at a deadline, even inside one long call, and keeps what it has produced so far.
+"""Shares the time until a deadline among tasks, stops them even inside one long call, and keeps what they produced.
 
-The computation runs in a forked process, which shares the history without copying it and can be killed at any point.
+Tasks run one after another in a forked process, which shares the history without copying it and can be killed at any
+point. A task that exceeds its share is killed, and starts again in the next round with a larger one.
 """
 
 import gc
@@ -8,36 +9,75 @@ import math
 import os
 import signal
 import time
-from collections.abc import Iterable, Iterator
-from contextlib import suppress
+from collections import Counter, deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from itertools import chain, islice
 from multiprocessing.connection import Connection, Pipe
-from typing import Final, NoReturn, TypeVar
+from typing import Any, Final, NoReturn, TypeVar
 
 from checker.errors import CannotCheck
 
 T = TypeVar("T")
 DEADLINE_MAX_S: Final = 1_000_000  # poll(2) counts milliseconds in 31 bits
 ORPHAN_GRACE_S: Final = 5
+FIRST_ROUND: Final = 0.1  # of the time: enough for easy tasks, and little is lost on hard ones
+SHARE_MIN_S: Final = 0.02
 
 
-def within(deadline_s: float, items: Iterable[T]) -> Iterator[T]:
-    """The items of a lazy iterable, none of which is None. Raises CannotCheck if time runs out or the process dies."""
+def within(deadline_s: float, tasks: Sequence[Callable[[], Iterable[T]]]) -> Iterator[T]:
+    """The items of all tasks. Each task must produce the same items whenever it is called, and never None.
+
+    Raises CannotCheck, after all other items, if time runs out or if the process of a task dies.
+    """
     deadline_s = min(max(deadline_s, 0), DEADLINE_MAX_S)
     end = time.monotonic() + deadline_s
+    waiting, postponed = deque(range(len(tasks))), deque[int]()
+    delivered, has_died = Counter[int](), False
+    share_s = max(FIRST_ROUND * deadline_s / max(len(tasks), 1), SHARE_MIN_S)
+    while waiting or postponed:
+        if (left_s := end - time.monotonic()) <= 0:
+            raise CannotCheck("the deadline passed; judge the history again with a longer --deadline")
+        if not waiting:
+            waiting, postponed = postponed, waiting
+            share_s = max(2 * share_s, left_s / len(waiting))
+        try:
+            with _forked((tasks[number] for number in waiting), left_s) as receiver:
+                while waiting:
+                    until = end if len(waiting) + len(postponed) == 1 else min(end, time.monotonic() + share_s)
+                    for item in islice(_received(receiver, until), delivered[waiting[0]], None):
+                        delivered[waiting[0]] += 1
+                        yield item
+                    waiting.popleft()
+        except TimeoutError:
+            postponed.append(waiting.popleft())
+        except (EOFError, OSError):
+            waiting.popleft()
+            has_died = True
+    if has_died:
+        raise CannotCheck("the model's process died, perhaps for lack of memory")
+
+
+def _received(receiver: Connection, until: float) -> Iterator[Any]:
+    """The items of one task. Raises TimeoutError if it has not ended by then."""
+    while (left_s := until - time.monotonic()) > 0 and receiver.poll(left_s):
+        if (item := receiver.recv()) is None:
+            return
+        yield item
+    raise TimeoutError
+
+
+@contextmanager
+def _forked(tasks: Iterable[Callable[[], Iterable[object]]], deadline_s: float) -> Iterator[Connection]:
+    """A process that sends the items of each task, followed by None."""
     receiver, sender = Pipe(duplex=False)
     pid = os.fork()
     if pid == 0:
         receiver.close()
-        _produce(items, sender, deadline_s)
+        _produce(chain.from_iterable(chain(task(), [None]) for task in tasks), sender, deadline_s)
     sender.close()
     try:
-        while (left_s := end - time.monotonic()) > 0 and receiver.poll(left_s):
-            if (item := receiver.recv()) is None:
-                return
-            yield item
-        raise CannotCheck("the deadline passed; judge the history again with a longer --deadline")
-    except (EOFError, OSError):
-        raise CannotCheck("the model's process died, perhaps for lack of memory") from None
+        yield receiver
     finally:
         os.kill(pid, signal.SIGKILL)
         with suppress(ProcessLookupError, PermissionError):
@@ -54,6 +94,5 @@ def _produce(items: Iterable[object], sender: Connection, deadline_s: float) -> 
         gc.disable()  # collections would copy the parent's pages, and run its finalizers
         for item in items:
             sender.send(item)
-        sender.send(None)
     finally:
         os._exit(0)

@@ -4,6 +4,7 @@ import time
 import traceback
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
+from functools import partial
 from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
@@ -45,41 +46,44 @@ _Progress = _Started | Anomaly | _Repeated | _Finished | _GivenUp
 
 
 def judge(model: Model, history: History, deadline_s: float | None = None) -> Verdict:
-    """Judge a history within so many seconds from now; without a deadline, in this process and to the end.
+    """Judge a history within so many seconds, which its keys share; without a deadline, in this process, to the end.
 
     A malformed operation, an error in the model and the deadline are reasons in the verdict, not exceptions.
     """
     started = time.monotonic()
-    steps = _steps(model, history.operations)
-    progress: list[_Progress] = []
+    by_key = defaultdict[str, list[Operation]](list)
+    for operation in history.operations:
+        by_key[operation.key if model.per_key else ""].append(operation)
+    counts = Counter[str]()
+    smallest_first = sorted(by_key.items(), key=lambda item: len(item[1]))
+    tasks = [partial(_steps, model, key, own, counts) for key, own in smallest_first]
+    outcomes = dict(Counter(map(attrgetter("outcome"), history.operations)))
+    progress: list[_Progress] = [_Started(sorted(by_key), outcomes)]
     try:
-        for step in steps if deadline_s is None else within(deadline_s, steps):
+        for step in (step for task in tasks for step in task()) if deadline_s is None else within(deadline_s, tasks):
+            if deadline_s is not None and isinstance(step, Anomaly):
+                counts[step.name] += 1  # for the next process; the current one counts in its own copy
             progress.append(step)
     except CannotCheck as error:
         progress.insert(0, _GivenUp(str(error)))
     return _verdict(model, progress, time.monotonic() - started)
 
 
-def _steps(model: Model, operations: Sequence[Operation]) -> Iterator[_Progress]:
-    by_key = defaultdict[str, list[Operation]](list)
-    for operation in operations:
-        by_key[operation.key if model.per_key else ""].append(operation)
-    yield _Started(sorted(by_key), dict(Counter(map(attrgetter("outcome"), operations))))
-    counts = Counter[str]()
-    for key, own in sorted(by_key.items(), key=lambda item: len(item[1])):  # most answers before the deadline
-        own.sort(key=attrgetter("invoke_us"))
-        place = f"key {key}: " if key else ""
-        try:
-            _validate(model, own)
-            for anomaly in model.check(own):
-                counts[anomaly.name] += 1
-                yield _tidy(anomaly, key) if counts[anomaly.name] <= EXAMPLES_MAX else _Repeated(anomaly.name, key)
-            yield _Finished(key, model.observations([each for each in own if each.outcome == "ok"]))
-        except CannotCheck as error:
-            yield _GivenUp(f"{place}{error}")
-        except (Exception, SystemExit) as error:  # the model may be a user's
-            frame = traceback.extract_tb(error.__traceback__)[-1]
-            yield _GivenUp(f"{place}the model raised {error!r} at {frame.filename}:{frame.lineno}")
+def _steps(model: Model, key: str, operations: list[Operation], counts: Counter[str]) -> Iterator[_Progress]:
+    """Judge one key. `counts` has the anomalies of all keys so far, by name."""
+    operations.sort(key=attrgetter("invoke_us"))
+    place = f"key {key}: " if key else ""
+    try:
+        _validate(model, operations)
+        for anomaly in model.check(operations):
+            counts[anomaly.name] += 1
+            yield _tidy(anomaly, key) if counts[anomaly.name] <= EXAMPLES_MAX else _Repeated(anomaly.name, key)
+        yield _Finished(key, model.observations([each for each in operations if each.outcome == "ok"]))
+    except CannotCheck as error:
+        yield _GivenUp(f"{place}{error}")
+    except (Exception, SystemExit) as error:  # the model may be a user's
+        frame = traceback.extract_tb(error.__traceback__)[-1]
+        yield _GivenUp(f"{place}the model raised {error!r} at {frame.filename}:{frame.lineno}")
 
 
 def _tidy(anomaly: Anomaly, key: str) -> Anomaly:

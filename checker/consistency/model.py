@@ -37,7 +37,8 @@ class Model(ABC):
         """The anomalies among operations of all three outcomes, which are sorted by `invoke_us`.
 
         Yield each as soon as it is found: at the deadline the check is killed, and what it has yielded is kept. It
-        may run in a forked process, so changes to `self` are lost. Raise CannotCheck to leave the key undecided.
+        may run in a forked process, so changes to `self` are lost, and it may be started again for the same key, so it
+        must be deterministic. Raise CannotCheck to leave the key undecided.
         """
 
     def is_evidence(self, operation: Operation) -> bool:

@@ -16,18 +16,18 @@ SHRUNK_MAX: Final = 5
 """How many violations of a promise are reduced to a few calls. Further ones are only counted."""
 
 
-def check_freshness(key: KeyHistory, findings: Findings) -> None:
-    """Judge all reads and conditions of a key."""
+def check_freshness(key: KeyHistory, findings: Findings, states_max: int) -> None:
+    """Judge all reads and conditions of a key. A search for an order gives up after `states_max` states."""
     _check_reads(key, findings)
     _check_monotonic(key, findings)
     _check_winners(key, findings)
     _check_losers(key, findings)
     unconditional = [step._replace(found=None) for step in key.writes]
-    reads_agree = _check_order("linearizable-reads", key, [*unconditional, *key.reads], findings)
+    reads_agree = _check_order("linearizable-reads", key, [*unconditional, *key.reads], findings, states_max)
     refusals = [step for step in key.refusals if step.call.request.action not in READS]
     if refusals or any(step.found for step in key.writes):
         steps = [*key.writes, *refusals, *(key.reads if reads_agree else ())]
-        _check_order("linearizable-conditions", key, steps, findings)
+        _check_order("linearizable-conditions", key, steps, findings, states_max)
 
 
 def condition_promise(*calls: Call) -> str:
@@ -124,8 +124,8 @@ def _has_winner(key: KeyHistory, loser: Call) -> bool:
     )
 
 
-def _check_order(promise: str, key: KeyHistory, steps: Sequence[Step], findings: Findings) -> bool:
-    exists = has_order(steps)
+def _check_order(promise: str, key: KeyHistory, steps: Sequence[Step], findings: Findings, states_max: int) -> bool:
+    exists = has_order(steps, states_max)
     if exists:
         findings.held[promise] += sum(step.found is not None and not step.is_optional for step in steps)
     elif exists is None:

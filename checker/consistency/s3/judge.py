@@ -13,10 +13,14 @@ from checker.consistency.s3.findings import Findings
 from checker.consistency.s3.freshness import check_freshness, condition_promise
 from checker.consistency.s3.keys import key_histories
 from checker.consistency.s3.listings import check_listings
+from checker.consistency.s3.order import STATES_MAX
 from checker.consistency.s3.uploads import check_uploads
 from checker.consistency.s3.versions import check_versions
 from checker.consistency.verdict import Anomaly
 from checker.errors import CannotCheck
+
+ROUNDS: Final = (500, STATES_MAX)
+"""The states that each search may visit. What the first round finds is out before hard keys use up the deadline."""
 
 _NEEDED_FOR: Final = {
     "DeleteObjects": ("bulk-deletes",),
@@ -40,13 +44,13 @@ def folders_of(calls: Sequence[Call]) -> dict[str, list[Call]]:
     return grouped(sorted(calls, key=lambda call: call.invoke_us), lambda call: call.folder)
 
 
-def judge_calls(calls: Sequence[Call], findings: Findings) -> None:
+def judge_calls(calls: Sequence[Call], findings: Findings, states_max: int = STATES_MAX) -> None:
     """Add to the findings what these calls show. They must be all the calls of their folders. Raises CannotCheck."""
     for own in folders_of(calls).values():
         keys = key_histories(own)
         for key in keys.values():
             check_contents(key, keys, findings)
-            check_freshness(key, findings)
+            check_freshness(key, findings, states_max)
         check_uploads(own, findings)
         check_versions(own, keys, findings)
         check_listings(own, keys, findings)
@@ -78,12 +82,17 @@ class S3Bucket(Model):
         by_id = {operation.id: operation for operation in operations}
         calls = [_checked_call(operation) for operation in operations]
         _require_separate_folders(calls)
-        findings = Findings()
-        judge_calls(calls, findings)
-        for promise, violation in findings.smallest.items():
-            yield Anomaly(promise, violation.reason, tuple(by_id[call.id] for call in violation.calls))
-        if findings.undecided:
-            raise CannotCheck("; ".join(findings.undecided.values()))
+        reported: set[str] = set()
+        for states_max in ROUNDS:
+            findings = Findings()
+            judge_calls(calls, findings, states_max)
+            for promise, violation in findings.smallest.items():
+                if promise not in reported:
+                    yield Anomaly(promise, violation.reason, tuple(by_id[call.id] for call in violation.calls))
+            reported.update(findings.smallest)
+            if not findings.undecided:
+                return
+        raise CannotCheck("; ".join(findings.undecided.values()))
 
     def is_evidence(self, operation: Operation) -> bool:
         return operation.function in READS or (operation.function in LISTS and bool(as_call(operation).reply.entries))
