@@ -20,7 +20,7 @@ from checker.literals import INTEGER_MAX
 from checker.load import NO_KEY, ONLY_KEY, Event, TraceFile, Traces
 from checker.manifest import Kind, Manifest
 from checker.mapping import Log, lookup, matches
-from checker.order import Instant, instant
+from checker.order import Instant, are_vector_clocks, instant
 from checker.untrusted import is_truncated
 
 ONLY_NODE: Final = "system"
@@ -120,8 +120,10 @@ def load_logs(run: Path, manifest: Manifest) -> Traces:
     entries = [entry for entry in every if matches(entry.record, log.where)]
     _link(entries, log, notes)
     entries = [entry for entry in entries if _classify(entry, manifest, log)]
-    if manifest.order.by == "field" or log.format == "otlp":
-        entries = _sorted(entries, manifest.order.field or "start")
+    clock = manifest.order.field
+    is_logical = clock is not None and are_vector_clocks((entry.record for entry in entries), clock)
+    if manifest.order.by == "field" or log.format == "otlp" or is_logical:
+        entries = _sorted(entries, clock or "start")
     _join(entries, manifest, log, notes)
     if others := len(every) - sum(entry.kind is not None for entry in entries):
         notes.append(f"{others:,} of {len(every):,} records are ignored, filtered out, or parts of other events")

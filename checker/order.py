@@ -9,7 +9,7 @@ import heapq
 import random
 import re
 from array import array
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from decimal import Decimal
@@ -37,7 +37,10 @@ def ordered(traces: Traces, order: Order, seed: int | None = None) -> "array[int
         instant(traces.record(index), order.field, traces.place(index)) if order.field else traces.position(index)
         for index in range(len(traces))
     ]
-    merged = _earliest_first(traces, instants)
+    chains = _chains(traces)
+    if order.field and are_vector_clocks(map(traces.record, range(len(traces))), order.field):
+        chains = [[index, index + 1] for index in range(len(traces))]
+    merged = _earliest_first(traces, instants, chains)
     for before, after in pairwise(merged if order.by != "clock" else ()):
         if instants[after] < instants[before]:
             raise CannotCheck(
@@ -45,6 +48,11 @@ def ordered(traces: Traces, order: Order, seed: int | None = None) -> "array[int
                 'order by "cause" or by "clock" instead'
             )
     return merged
+
+
+def are_vector_clocks(records: Iterable[object], path: str) -> bool:
+    """Do all have a vector clock there? Unlike a time it never runs backwards, so it overrules the order of lines."""
+    return all(isinstance(lookup(record, path), dict | list) for record in records)
 
 
 def instant(record: object, path: str, place: str) -> Instant:
@@ -107,9 +115,8 @@ def _seconds(text: str) -> Decimal:
     return int(whole) + Decimal(fraction[0] if fraction else time.microsecond / 1e6)
 
 
-def _earliest_first(traces: Traces, instants: Sequence[Instant]) -> "array[int]":
+def _earliest_first(traces: Traces, instants: Sequence[Instant], chains: list[list[int]]) -> "array[int]":
     """The linear extension that always continues with the earliest event whose causes are out."""
-    chains = _chains(traces)
     emitted, order = bytearray(len(traces)), array("l")
     ready: list[tuple[Instant, int, list[int]]] = []
     waiting: dict[int, list[list[int]]] = {}
