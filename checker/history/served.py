@@ -23,7 +23,6 @@ from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from heapq import heappop, heappush
-from itertools import chain
 from typing import Final
 
 from checker.history import contents, pages
@@ -80,7 +79,7 @@ def check(served: Served, operations: Sequence[Operation], answers: Answers) -> 
 
 def is_looked_for(operation: Operation) -> bool:
     """Must this answer have an event? A node may fail a request before it takes any step."""
-    return operation.outcome == "ok" or _is_decided(operation) or _is_refusal_without_id(operation)
+    return operation.outcome == "ok" or _is_decided(operation) or _needs_refusal(operation)
 
 
 def _is_decided(write: Operation) -> bool:
@@ -88,9 +87,13 @@ def _is_decided(write: Operation) -> bool:
 
 
 def _is_refusal_without_id(write: Operation) -> bool:
-    """An upload that copies its parts does not count: it may be refused for the state of their source."""
-    is_refused = write.is_write and write.outcome == "failed" and write.status == PRECONDITION_FAILED
-    return is_refused and not write.is_id_traced and not (write.parts and write.source)
+    return write.is_write and write.outcome == "failed" and write.status in DECIDED and not write.is_id_traced
+
+
+def _needs_refusal(write: Operation) -> bool:
+    """An upload may fail before the request that completes it: it may be gone, or the source of a part has changed."""
+    may_fail_early = write.parts and (write.source or write.status != PRECONDITION_FAILED)
+    return _is_refusal_without_id(write) and not may_fail_early
 
 
 def _check_write(served: Served, write: Operation, found: Sequence[Acknowledged]) -> Iterator[HistoryFault]:
@@ -154,7 +157,7 @@ def _differences(served: Served, write: Operation, found: Acknowledged) -> list[
     return [
         f"its {name} is {answered}, but {traced} in the trace of {write.node}"
         for name, (answered, traced) in compared.items()
-        if answered is not None and traced is not None and answered != traced
+        if answered is not None and (name, traced) != ("size", None) and answered != traced
     ]
 
 
@@ -183,10 +186,20 @@ def _check_once(served: Served, writes: Sequence[Operation]) -> Iterator[History
 
 
 def _check_refusal(served: Served, write: Operation, windows: "_Windows") -> Iterator[HistoryFault]:
-    """Without a write id to find it by, the node must at least have refused a write of the path, or read it."""
+    """Without a write id to find it by, the node must have acknowledged a refusal, or have decided by a read.
+
+    A read does not count if the node went on to propose the refusal: then it has to wait for the acknowledgement.
+    """
     after, before = windows.of(write)
     key = write.node, write.path, write.request
-    places = chain(served.refusals.get(key, ()), (place for place, _ in served.reads.get(key, ())))
+    if key not in served.declined and not _needs_refusal(write):
+        return
+    places = [
+        place for place, outcome in served.outcomes.get(key, ()) if outcome in ("refused", *DECIDED[write.status])
+    ]
+    for path in (write.path, write.source or write.path):
+        reads = served.reads.get((write.node, path, write.request), ())
+        places += (place for place, _ in reads if place > served.declined.get(key, -1))
     if not any(after < place < before for place in places):
         yield unserved(write, f"{write.node} refused it, but its trace has no refusal or read of the path at that time")
 

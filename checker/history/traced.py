@@ -109,8 +109,10 @@ class Served:
         """By path and the value of `known_by`."""
         self.applied: defaultdict[tuple[str, int], list[TracedEvent]] = defaultdict(list)
         """The proposals to make a generation, by path and generation. At most one of each was chosen."""
-        self.refusals: defaultdict[tuple[str, str, str], list[int]] = defaultdict(list)
-        """The places of acknowledged refusals, by node, path and request id."""
+        self.outcomes: defaultdict[tuple[str, str, str], list[tuple[int, str]]] = defaultdict(list)
+        """Place and outcome of each acknowledged write, by node, path and request id."""
+        self.declined: dict[tuple[str, str, str], int] = {}
+        """The place of the last proposal not to apply a write, by node, path and request id, if there is an id."""
         self.requests: defaultdict[str, list[tuple[str, TracedEvent]]] = defaultdict(list)
         """The events with each request id, and their nodes."""
         self.replication: set[tuple[int, int]] = set()
@@ -146,6 +148,8 @@ class Served:
                 self.proposals[event.path, event.known_by] = event
                 if event.outcome == "applied":
                     self.applied[event.path, event.generation].append(event)
+                elif event.request and event.outcome and event.operation != answers.reading:
+                    self.declined[node, event.path, event.request] = place
         return acknowledged
 
     def _join(self, acknowledged: Sequence[tuple[str, int, TracedEvent]]) -> None:
@@ -162,8 +166,8 @@ class Served:
             else:
                 shown = Acknowledged(place, event.outcome, event.generation, proposal, event.request)
                 self.writes[node, event.path, proposal.write_id or ""].append(shown)
+                self.outcomes[node, event.path, event.request].append((place, event.outcome))
                 if event.outcome == "refused":
-                    self.refusals[node, event.path, event.request].append(place)
                     continue
                 generations = {event.generation}
                 if event.outcome == "unchanged":  # a delete that found nothing: the generation is that of other paths

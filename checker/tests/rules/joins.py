@@ -53,6 +53,8 @@ READ = get("r", 40, 50, 1, "w1", node="n1")
 REFUSED = put("f", 20, 30, node="n1", outcome="failed", status=412, condition="absent")
 REFUSAL = write(2, "f", 1, "refused", condition="absent")
 BY_S3 = replace(REFUSED, is_id_traced=False)
+NOT_FOUND = replace(BY_S3, status=404, condition="exists", request="f")
+NO_MATCH = write(1, "f", 0, "refused", condition="exists")
 UPLOAD = replace(W1, parts=2, is_id_traced=False)
 REPLAY = write(3, "w1", 1, "replayed")
 GIVEN_UP = put("w1", 0, 10, node="n1", outcome="failed", status=503)
@@ -94,6 +96,11 @@ RIGHT = {
     ),
     "an upload that was already complete": Records([UPLOAD], [read(1)], {"n2": T1}),
     "a refusal by S3": Records([W1, BY_S3], T1 + REFUSAL),
+    "a copy by S3 whose source is missing": Records(
+        [W1, replace(BY_S3, kind="copy", status=404, source=LAST)], [*T1, read(0) | {"path": LAST}]
+    ),
+    "an upload that is gone": Records([replace(NOT_FOUND, parts=2)], []),
+    "a 404 by S3": Records([NOT_FOUND], of("f", read(0), *NO_MATCH)),
     "a refusal by S3 after a read": Records([W1, BY_S3], [*T1, read(1)]),
     "a list of versions": Records(
         [W1, V2, listed(versions=[LATEST, null(E1, is_latest=False)])], [*T1, *TV2, page(ITEM_V2)]
@@ -115,10 +122,19 @@ WRONG = {
     ),
     "a refusal at another generation": Records([W1, replace(REFUSED, generation=7)], T1 + REFUSAL),
     "a refusal by S3 that is in no trace": Records([W1, BY_S3], T1),
+    "a 404 by S3 that is in no trace": Records([NOT_FOUND], []),
+    "a 404 by S3 without its acknowledgement": Records([NOT_FOUND], of("f", read(0), NO_MATCH[0])),
+    "a 404 to an upload without its acknowledgement": Records([replace(NOT_FOUND, parts=2)], of("f", NO_MATCH[0])),
+    "a 412 by S3 without its acknowledgement": Records(
+        [W1, replace(BY_S3, request="f")], T1 + of("f", read(1), REFUSAL[0])
+    ),
+    "a 412 to an upload that is in no trace": Records([W1, replace(BY_S3, parts=2)], T1),
+    "a write whose etag is null in the trace": Records([W1], [each | {"etag": None} for each in T1]),
     "a refusal by S3 from before it was sent": Records([W1, BY_S3], REFUSAL + T1),
     **{
         f"a write that was proposed with another {name}": Records(
-            [replace(W1, condition_etag="e", condition_generation=0)], [T1[0] | {"size_bytes": 0, name: value}, T1[1]]
+            [replace(W1, condition_etag="e", condition_generation=0)],
+            [T1[0] | {"size_bytes": 0, "condition_etag": "e", name: value}, T1[1]],
         )
         for name, value in {
             "operation": "mark",
