@@ -58,7 +58,7 @@ def only_since(traces: Traces, behaviours: list["array[int]"], since_ms: int) ->
 def segments_of(traces: Traces, manifest: Manifest, key: int, behaviour: "array[int]") -> Iterator[Segment]:
     """Cut a behaviour at snapshots. Neighbouring segments share the snapshot between them."""
     begin = 0
-    if manifest.spec is not None:
+    if manifest.spec is not None and not manifest.spec.properties:  # a property may have an initial predicate
         length, initial = manifest.spec.segment_events, initial_events(traces, manifest, behaviour)
         for place in range(initial, len(behaviour) - length):
             if place - begin >= length and manifest.kinds[traces.kind_of(behaviour[place])].transition.snapshot:

@@ -3,6 +3,8 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
+from msgspec import UNSET
+
 from checker.manifest import Canary
 from checker.pack import PackedTrace, Packer
 
@@ -25,7 +27,7 @@ def _earliest(packer: Packer, packed: Sequence[PackedTrace], canary: Canary, col
     """The earliest step that has the field: its place in its trace, and that of the trace."""
     kind = packer.numbers[canary.event]
     source = packer.manifest.kinds[canary.event].sources[canary.field]
-    absent = packer.ordinals.tables[source.domain][None] if source.optional else None
+    absent = packer.ordinals.tables[source.domain][UNSET] if source.optional else None
     best: tuple[int, int] | None = None
     for number, trace in enumerate(packed):
         for place in range(trace.initial, len(trace.rows) if best is None else min(best[0], len(trace.rows))):

@@ -25,19 +25,20 @@ Short == Len(x) < 2 /\ PrintT([i \in DOMAIN x |-> x[i]])
 
 
 @cache
-def java_options(java: Path, jar: Path) -> tuple[str, ...]:
-    """The options that make this Java use an archive of this TLC, which is made if need be; none if that fails."""
+def java_options(java: Path, jars: tuple[Path, ...]) -> tuple[str, ...]:
+    """The options that make this Java use an archive of a class path that ends with TLC; none if it cannot be made."""
+    jar = jars[-1]
     try:
-        versions = repr([(str(path), path.stat().st_size, path.stat().st_mtime_ns) for path in (java, jar)])
+        versions = repr([(str(path), path.stat().st_size, path.stat().st_mtime_ns) for path in (java, *jars)])
         archive = jar.parent / "__pycache__" / f"{jar.stem}.{xxhash.xxh3_64_hexdigest(versions.encode())}.jsa"
         if not archive.exists():
-            _make(java, jar, archive)
+            _make(java, os.pathsep.join(map(str, jars)), archive)
     except (OSError, subprocess.SubprocessError):
         return ()
     return (f"-XX:SharedArchiveFile={archive}", _QUIET)
 
 
-def _make(java: Path, jar: Path, archive: Path) -> None:
+def _make(java: Path, class_path: str, archive: Path) -> None:
     """List the classes that a small model needs, and archive them. Another process may do so at the same time."""
     archive.parent.mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory(dir=archive.parent) as scratch:
@@ -48,7 +49,7 @@ def _make(java: Path, jar: Path, archive: Path) -> None:
             ("-XX:DumpLoadedClassList=classes", f"-Djava.io.tmpdir={folder}", "tlc2.TLC", "-tool", "Sample"),
             ("-Xshare:dump", "-XX:SharedClassListFile=classes", "-XX:SharedArchiveFile=archive"),
         ):
-            command = [str(java), _QUIET, "-Xmx256m", "-cp", str(jar), *step]
+            command = [str(java), _QUIET, "-Xmx256m", "-cp", class_path, *step]
             subprocess.run(command, cwd=folder, capture_output=True, timeout=TIMEOUT_S, check=True)
         with (folder / "archive").open("rb") as file:
             os.fsync(file)

@@ -18,7 +18,7 @@ from typing import Final
 
 from checker import tla_source as source
 from checker.difference import differences
-from checker.driver import STEP
+from checker.driver import CURSOR_VARIABLES
 from checker.load import Event, spelled
 from checker.pack import PackedTrace, Packer
 from checker.replay import Replay
@@ -32,7 +32,6 @@ MODULE: Final = "Explain"
 EVENT: Final = "RefusedEvent"
 AND: Final = " /\\ "
 FIRST_FALSE: Final = "FirstFalse"
-CURSOR_VARIABLES: Final = frozenset(("trace", "cursor", STEP))
 _PRINTED = re.compile(r'^<<\s*"([^"]+)"\s*,\s*(.*?)\s*>>$', re.DOTALL)
 _PRINTED_OF = re.compile(r'^<<\s*(\d+)\s*,\s*"([^"]+)"\s*,\s*(.*?)\s*>>$', re.DOTALL)
 _PATH = re.compile(r"^(\w+)((?:\[.*\]|\.\w+)*)$", re.DOTALL)
@@ -48,6 +47,7 @@ class Evaluated:
     state: dict[str, str] = field(default_factory=dict)
     enabled: list[str] = field(default_factory=list)
     note: str = ""
+    reason: str = "no action of the spec allows it"
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,8 +8,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from msgspec import UNSET
+
 from checker.causes import CauseFault
-from checker.driver import source_of
 from checker.evaluate import Evaluated, Explanation, first_false
 from checker.load import Event, spelled
 from checker.probe import probe
@@ -44,7 +45,7 @@ class Found:
 
 def explain(replay: Replay, refused: Sequence[Found]) -> list[Refusal]:
     """Explain each refusal: the first EXPLAINED_MAX in full, in parallel; the others briefly."""
-    modules = source_of(replay.manifest)
+    modules = replay.driver.source
     explanations = dict(_explanations(replay, modules, refused))
     full = {number: each for number, each in explanations.items() if number < EXPLAINED_MAX}
     brief = {number: each for number, each in explanations.items() if number >= EXPLAINED_MAX}
@@ -81,7 +82,7 @@ def _refusal(replay: Replay, found: Found, evaluated: Evaluated) -> Refusal:
     event = replay.traces.event(behaviour[position or 0])
     led_there = _led_there(replay, found.key, position or 0)
     where = f"event {position + 1} of {len(behaviour)}" if position is not None else "this event or a later one"
-    why = f"{fault.rule}: {fault.text}" if fault is not None else "no action of the spec allows it"
+    why = f"{fault.rule}: {fault.text}" if fault is not None else evaluated.reason
     lines = [
         f"{event.key}: {event.kind} {event.id}, {where}: {why}",
         f"  {event.file}:{event.line}",
@@ -154,7 +155,7 @@ def _one_line(replay: Replay, event: Event) -> str:
 
 def _fields(replay: Replay, event: Event) -> str:
     kind = replay.manifest.kinds[event.kind]
-    logged = [name for name, source in kind.sources.items() if not source.optional or event.fields[name] is not None]
+    logged = [name for name in kind.fields if event.fields.get(name) is not UNSET]
     return ", ".join(f"{name} {spelled(event.fields.get(name))}" for name in logged)
 
 

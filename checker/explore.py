@@ -25,6 +25,7 @@ from checker.driver import source_of
 from checker.errors import CannotCheck
 from checker.manifest import Manifest
 from checker.replay import Replay
+from checker.scope import Release
 
 HEAP_MB: Final = 4096
 BATCH_EVENTS: Final = 100_000
@@ -58,9 +59,10 @@ class Explored:
 
     distinct: int
     seconds: float
-    violated: str | None = None
-    key: str = ""
-    behaviour: tuple[str, ...] = ()
+    violated: str | None
+    key: str
+    behaviour: tuple[str, ...]
+    tlc: Release
 
 
 def ends_of(tool: tlc.Tool, manifest: Manifest, run: Path, *, timeout_s: float | None = None) -> Ends:
@@ -132,7 +134,7 @@ def explore(
     key = ""
     if outcome.violated is not None and outcome.behaviour and (began := _BEGAN.search(outcome.behaviour[0])):
         key = chosen[int(began[1]) - 1].key
-    return Explored(outcome.distinct, outcome.seconds, outcome.violated, key, tuple(outcome.behaviour))
+    return Explored(outcome.distinct, outcome.seconds, outcome.violated, key, tuple(outcome.behaviour), tool.release)
 
 
 def _ends_module(ends: Ends, chosen: Sequence[End], states: int) -> Iterator[str]:

@@ -74,6 +74,7 @@ def _summarize(console: Console, found: Ends, chosen: list[End], explored: Explo
             console.print(state + "\n", markup=False)
     if found.refused:
         console.print(f"note: {len(found.refused)} traces were refused and have no end state", markup=False)
+    console.print(*explored.tlc.lines(), sep="\n", markup=False)
     result = "nothing is violated" if explored.violated is None else f"{explored.violated} is violated"
     console.print(
         f"{explored.distinct:,} distinct states from {len(chosen)} of {len(found.ends)} end states in "

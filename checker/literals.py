@@ -5,12 +5,19 @@ Arrays are sequences and objects are records. What JSON lacks is written as in A
 """
 
 import re
+from collections.abc import Collection
+from functools import partial
 from typing import Final
+
+from msgspec import UNSET
 
 from checker.tla_value import Function, Set, Text, Value
 
 NULL: Final = "TraceNull"
 """JSON's null is a model value, because TLC can compare nothing else with values of every type."""
+
+ABSENT: Final = "TraceAbsent"
+"""The model value of an optional field that an event does not have; UNSET in Python."""
 
 INTEGER_MAX: Final = 2**31 - 1
 """TLC's integers have 32 bits."""
@@ -22,8 +29,21 @@ _ESCAPES: Final = {"\\": "\\\\", '"': '\\"', "\n": "\\n", "\t": "\\t", "\r": "\\
 _UNESCAPED: Final = {escape: character for character, escape in _ESCAPES.items()}
 
 
-def literal(value: object, *, sets: bool = False) -> str:
+def model_constants(model_values: Collection[str]) -> dict[str, str]:
+    """The constants that a generated module declares, each with its model value."""
+    return {NULL: NULL, ABSENT: ABSENT} | {_constant(name): name for name in model_values}
+
+
+def with_model_values(formula: str, model_values: Collection[str]) -> str:
+    """The formula with constants instead of the strings that stand for model values."""
+    return re.sub(r'"((?:[^"\\\n]|\\.)*)"', lambda s: _constant(s[1]) if s[1] in model_values else s[0], formula)
+
+
+def literal(value: object, *, sets: bool = False, model_values: Collection[str] = ()) -> str:
     """The TLA+ for a JSON value; with `sets`, its arrays are sets. Raises ValueError if TLC has no such value."""
+    if value is UNSET:
+        return ABSENT
+    inner = partial(literal, sets=sets, model_values=model_values)
     match value:
         case None:
             return NULL
@@ -31,21 +51,23 @@ def literal(value: object, *, sets: bool = False) -> str:
             return str(value).upper()
         case int() if abs(value) <= INTEGER_MAX:
             return str(value)
+        case str() if value in model_values:
+            return _constant(value)
         case str():
             return '"' + "".join(map(_escaped, value)) + '"'
         case {"#set": list(members)}:
-            return "{" + ", ".join(literal(member, sets=sets) for member in members) + "}"
+            return "{" + ", ".join(inner(member) for member in members) + "}"
         case {"#map": list(pairs)} if all(isinstance(pair, list) and len(pair) == 2 for pair in pairs):
-            mapped = [f"{literal(key, sets=sets)} :> {literal(item, sets=sets)}" for key, item in pairs]
+            mapped = [f"{inner(key)} :> {inner(item)}" for key, item in pairs]
             return f"({' @@ '.join(mapped)})" if mapped else "<<>>"
         case list() if sets:
-            return literal({"#set": value}, sets=sets)
+            return inner({"#set": value})
         case list() | tuple():
-            return f"<<{', '.join(map(literal, value))}>>"
-        case dict() if value and all(map(_is_field_name, value)):
-            return f"[{', '.join(f'{key} |-> {literal(item, sets=sets)}' for key, item in value.items())}]"
+            return f"<<{', '.join(map(inner, value))}>>"
+        case dict() if value and all(_is_field_name(key) and key not in model_values for key in value):
+            return f"[{', '.join(f'{key} |-> {inner(item)}' for key, item in value.items())}]"
         case dict():
-            return literal({"#map": [list(pair) for pair in value.items()]}, sets=sets)
+            return inner({"#map": [list(pair) for pair in value.items()]})
     raise ValueError(f"TLC has only integers of 32 bits, and not {value!r}; a domain of type rank takes larger ones")
 
 
@@ -87,6 +109,10 @@ def as_json(value: Value) -> object:
             return {"#map": [list(pair) for pair in zip(keys, items, strict=True)]}
         case _:
             return value
+
+
+def _constant(model_value: str) -> str:
+    return f"{model_value}__"  # as long as the string with its quotes, so bulleted lists stay aligned
 
 
 def _is_field_name(key: str) -> bool:

@@ -184,6 +184,8 @@ def spelled(value: object) -> str:
     match value:
         case None:
             return "none"
+        case msgspec.UNSET:
+            return "absent"
         case tuple() | list():
             return "[" + ", ".join(map(str, value)) + "]"
         case dict():

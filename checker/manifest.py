@@ -202,7 +202,8 @@ class Manifest:
     that searches on from the ends of traces, if any (checker/explore.py). `state` has the shapes of the spec's
     variables, and `shapes` the named shapes that they refer to (checker/tla_value.py); like `enabled`, they serve
     explanations only. With `branching`, a trace may fit several behaviours of the spec. With `named_nodes`, TLC sees
-    the nodes' names instead of 1, 2, 3… `also` has the manifests of other specs that judge the same traces.
+    the nodes' names instead of 1, 2, 3… `also` has the manifests of other specs that judge the same traces. With
+    `vary_fields`, an accepted run is replayed with other values, to find fields without effect (checker/variation.py).
     """
 
     path: Path
@@ -230,6 +231,7 @@ class Manifest:
     spec: Spec | None
     named_nodes: bool
     branching: bool
+    vary_fields: bool
     also: "tuple[Manifest, ...]" = ()
 
     @property
@@ -241,6 +243,10 @@ class Manifest:
         """Whether TLC gets JSON values, and so needs a constant for null."""
         used = (self.domains[name] for kind in self.kinds.values() for name in kind.fields.values())
         return self.spec is not None or any(domain.type == "value" for domain in used)
+
+    @property
+    def model_values(self) -> tuple[str, ...]:
+        return self.spec.model_values if self.spec else ()
 
     @property
     def trace_config(self) -> Path:
@@ -283,6 +289,7 @@ class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     order: Order | None = None
     nodes: Literal["names", "numbers"] | None = None
     branching: bool = False
+    vary_fields: bool = True
     fields: dict[str, str | Field] = {}
     schema: str | None = None
     ignored: tuple[str, ...] = ()
@@ -367,6 +374,7 @@ def read(path: Path, libraries: Sequence[Path] = ()) -> Manifest:
         log=_log(file.log),
         order=file.order or _default_order(file.log),
         spec=file.spec,
+        vary_fields=file.vary_fields,
         named_nodes=file.nodes == "names" if file.nodes else file.spec is not None,
         branching=file.branching or any(len(kind.steps) > 1 for kind in file.event.values()),
     )

@@ -131,6 +131,9 @@ def _spec_faults(manifest: Manifest) -> Iterator[str]:
     if spec is None:
         return
     yield from (f"spec.initial: there is no event {name!r}" for name in spec.initial if name not in manifest.kinds)
+    for name in spec.model_values:
+        if not _NAME.fullmatch(name) or name in manifest.kinds:
+            yield f"spec.model_values: {name!r} is a kind of event or not a TLA+ name; leave it a string"
     for name in spec.observe:
         if not any(name in kind.fields for kind in kinds):
             yield f"spec.observe: no event has a field {name!r}"

@@ -24,7 +24,8 @@ Positive = Annotated[int, msgspec.Meta(ge=1)]
 class Field(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A field of an event: its domain, and the path that it is read `from` (by default, its name).
 
-    If the record has nothing there, or null, the field has its `default`. Without one, an `optional` field is null.
+    If the record has nothing there, the field has its `default`; without one, an `optional` field is absent. A logged
+    null is a value like any other.
     """
 
     domain: str = "value"
@@ -52,7 +53,7 @@ class Order(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The order in which events are replayed. No event ever precedes its causes.
 
     line: as the log has them. field: sorted by `field`. cause: any order that keeps each node's own. clock: like cause,
-    but of the events that could come next, the one with the earliest `field`.
+    but of the events that could come next, the one with the earliest `field`; a vector clock also orders a node's own.
     """
 
     by: Literal["line", "field", "cause", "clock"]
@@ -65,13 +66,20 @@ class Spec(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     `observe` gives, for a field of events, the expression that it must be equal to. Each node's first events are not
     steps while their kinds are in `initial`; `init` can read them. A behaviour is cut at the first snapshot after every
     `segment_events` events.
+
+    `specification` has the initial predicate, which `init` replaces, and the next-state relation, which each step must
+    satisfy unless `check_next` is false. The strings in `model_values` stand for the model values of these names.
     """
 
     module: str
-    init: Conjuncts = "Init"
+    specification: str = "Spec"
+    init: Conjuncts = ()
+    check_next: bool = True
+    model_values: tuple[str, ...] = ()
     constants: dict[str, str | int] = {}
     definitions: str = ""
     invariants: tuple[str, ...] = ()
+    properties: tuple[str, ...] = ()
     observe: dict[str, str] = {}
     initial: tuple[str, ...] = ()
     segment_events: Positive = 2_000
@@ -107,6 +115,11 @@ class Selector:
     join_by: str | None
 
 
+def listed(conjuncts: Conjuncts) -> tuple[str, ...]:
+    """The formulas, be they one or several."""
+    return (conjuncts,) if isinstance(conjuncts, str) else conjuncts
+
+
 def lookup(record: object, path: str) -> Any:
     """The value at a path such as `state.peers.0`, or UNSET. Keys may themselves contain dots."""
     if isinstance(record, list):
@@ -131,11 +144,11 @@ def matches(record: object, where: Where) -> bool:
 
 
 def extract(record: object, fields: Mapping[str, Field]) -> dict[str, object]:
-    """The value of each field in a record. Raises ValueError if one is missing that must be there."""
+    """The value of each field in a record, or UNSET. Raises ValueError if one is missing that must be there."""
     values = {}
     for name, field in fields.items():
         value = lookup(record, field.path or name)
         if value is UNSET and field.default is None and not field.optional:
             raise ValueError(f"has no {field.path or name!r}; correct the field {name!r}, or give it a default")
-        values[name] = field.default if value is UNSET or value is None else value
+        values[name] = field.default if value is UNSET and field.default is not None else value
     return values

@@ -5,6 +5,9 @@ model that quietly shrinks is a fault, and its module if that is not `<Spec>MC`.
 changed (spec/twins/<spec>.toml); in the model that the twin names, TLC must refute it by exactly the invariant that it
 names. An invariant that no twin breaks proves nothing, and is reported too.
 
+As in TLC, a deadlock is an error unless the model has CHECK_DEADLOCK FALSE. `check_deadlock = false` in the file of
+twins changes that default for all models of a spec.
+
 Functions without output: the command is in model_command.py.
 """
 
@@ -14,14 +17,16 @@ import shutil
 import tempfile
 import time
 import tomllib
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import msgspec
 
-from checker import tlc
+from checker import tlc, tlc_config
 from checker.errors import CannotCheck
+from checker.libraries import COMMUNITY
+from checker.scope import Checks, Scope
 
 DEEP = "deep"  # models whose names begin with this take minutes, and are checked only on request
 HEAP_MB = 4096
@@ -29,11 +34,6 @@ SMALL_STATES_MAX = 20_000  # a few seconds of TLC
 SHARED = "tla"  # the directory of modules that every spec may use
 _COUNT = re.compile(r"^\\\*\s*distinct states:\s*([\d,]+)\s*$", re.MULTILINE)
 _MODULE = re.compile(r"^\\\*\s*module:\s*(\w+)\s*$", re.MULTILINE)
-_INVARIANTS, _PROPERTIES = {"INVARIANT", "INVARIANTS"}, {"PROPERTY", "PROPERTIES"}
-_CHECKED = _INVARIANTS | _PROPERTIES
-_SECTION = re.compile(
-    r"^(SPECIFICATION|INIT|NEXT|CONSTANTS?|INVARIANTS?|PROPERTY|PROPERTIES|(?:ACTION_)?CONSTRAINTS?|SYMMETRY|VIEW)\b"
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +48,15 @@ class Model:
     specification: str
     invariants: tuple[str, ...]
     properties: tuple[str, ...]
+    check_deadlock: bool | None = None
+    """None if nothing says so; it is then checked."""
+
+    @property
+    def scope(self) -> Checks:
+        """What a complete search of it checks."""
+        if self.check_deadlock is False:
+            return Checks(self.name, self.checks, {tlc.DEADLOCK: "switched off"}, has_init_and_next=True)
+        return Checks(self.name, (*self.checks, tlc.DEADLOCK), {}, has_init_and_next=True)
 
     @property
     def checks(self) -> tuple[str, ...]:
@@ -82,6 +91,7 @@ class Twin(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 class _Twins(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     twin: list[Twin]
+    check_deadlock: bool = True
 
 
 class ModelResult(msgspec.Struct, frozen=True):
@@ -137,49 +147,33 @@ def _read_model(config: Path) -> Model:
         module_name = other.group(1)
     count = _COUNT.search(text)
     first = text.partition("\n")[0]
-    words = [(keyword, word) for keyword, body in sections(text) for word in body.split()]
     return Model(
         name=name,
         says=first.removeprefix("\\*").strip() if first.startswith("\\*") else "",
         module=config.with_name(f"{module_name}.tla"),
         config=config,
         states=int(count.group(1).replace(",", "")) if count else None,
-        specification=next((word for keyword, word in words if keyword == "SPECIFICATION"), ""),
-        invariants=tuple(word for keyword, word in words if keyword in _INVARIANTS),
-        properties=tuple(word for keyword, word in words if keyword in _PROPERTIES),
+        specification="".join(tlc_config.names(text, "SPECIFICATION")),
+        invariants=tlc_config.names(text, "INVARIANT"),
+        properties=tlc_config.names(text, "PROPERTY"),
+        check_deadlock=tlc_config.check_deadlock(text),
     )
-
-
-def sections(config: str) -> Iterator[tuple[str, str]]:
-    """The sections of a configuration as (keyword, what follows it), without comments."""
-    keyword, lines = "", list[str]()
-    for line in config.splitlines():
-        code = line.partition("\\*")[0]
-        if start := _SECTION.match(code):
-            if keyword:
-                yield keyword, "\n".join(lines)
-            keyword, lines = start.group(1), [code[start.end() :]]
-        else:
-            lines.append(code)
-    if keyword:
-        yield keyword, "\n".join(lines)
 
 
 def checking_only(config: str, check: str) -> str:
     """A model's configuration with a single invariant or property instead of all that it checks."""
-    kept = [f"{keyword}{body.rstrip()}\n" for keyword, body in sections(config) if keyword not in _CHECKED]
-    of = next((keyword for keyword, body in sections(config) if keyword in _CHECKED and check in body.split()), "")
-    return "".join(kept) + f"{'PROPERTY' if of.startswith('PROPERT') else 'INVARIANT'} {check}\n"
+    keyword = "PROPERTY" if check in tlc_config.names(config, "PROPERTY") else "INVARIANT"
+    return f"{tlc_config.without(config, 'INVARIANT', 'PROPERTY')}{keyword} {check}\n"
 
 
-def read_twins(path: Path, models: Sequence[Model]) -> list[Twin]:
+def _read_twins(path: Path, models: Sequence[Model]) -> _Twins:
     """The twins of a spec. Raises CannotCheck if one cannot be applied, or names something that does not exist."""
     try:
-        twins = msgspec.convert(tomllib.loads(path.read_text()), _Twins).twin
+        file = msgspec.convert(tomllib.loads(path.read_text()), _Twins)
     except (OSError, tomllib.TOMLDecodeError, msgspec.ValidationError) as error:
         raise CannotCheck(f"{path}: {error}") from error
     checks = {model.name: model.checks for model in models}
-    for twin in twins:
+    for twin in file.twin:
         if twin.model not in checks:
             raise CannotCheck(
                 f"{path}: twin {twin.name}: there is no model {twin.model!r}; there are {', '.join(checks)}"
@@ -188,7 +182,7 @@ def read_twins(path: Path, models: Sequence[Model]) -> list[Twin]:
             raise CannotCheck(f"{path}: twin {twin.name}: the model {twin.model!r} does not check {twin.breaks!r}")
         own, shared = models[0].directories
         changed_module(own if (own / f"{twin.module}.tla").is_file() else shared, twin)
-    return twins
+    return file
 
 
 @dataclass(frozen=True, slots=True)
@@ -218,7 +212,9 @@ def read_suite(spec: str, specs: Path) -> Suite:
     Raises CannotCheck if any is unusable.
     """
     models = find_models(spec, specs / (spec if (specs / spec).is_dir() else SHARED))
-    return Suite(models, read_twins(specs / "twins" / f"{spec}.toml", models))
+    file = _read_twins(specs / "twins" / f"{spec}.toml", models)
+    models = [replace(m, check_deadlock=file.check_deadlock) if m.check_deadlock is None else m for m in models]
+    return Suite(models, file.twin)
 
 
 def read_suites(specs: Path) -> dict[str, Suite]:
@@ -241,10 +237,13 @@ def check_model(tool: tlc.Tool, model: Model, *, workers: int, timeout_s: float)
         heap_mb=HEAP_MB,
         is_short=model.is_short,
         timeout_s=timeout_s,
-        libraries=model.directories,
+        libraries=(*model.directories, COMMUNITY),
+        check_deadlock=model.check_deadlock is not False,
     )
     fault = cannot = None
-    if outcome.violated is not None:
+    if outcome.violated == tlc.DEADLOCK:
+        fault = f"deadlock reached; if its behaviours are meant to end, add CHECK_DEADLOCK FALSE to {model.config.name}"
+    elif outcome.violated is not None:
         fault = f"{outcome.violated} is violated"
     elif outcome.error is not None:
         cannot = outcome.error
@@ -289,6 +288,7 @@ def check_twin(tool: tlc.Tool, model: Model, twin: Twin, *, workers: int, timeou
             workers=workers,
             heap_mb=HEAP_MB,
             is_short=True,  # the search ends at the first violation, long before the model's size matters
+            libraries=[COMMUNITY],
             timeout_s=timeout_s,
         )
     fault = cannot = None
@@ -328,6 +328,7 @@ class Report(msgspec.Struct, frozen=True):
     models: list[ModelResult]
     twins: list[TwinResult]
     unbroken: list[str]
+    scope: Scope
 
     @property
     def exit_code(self) -> int:
@@ -356,4 +357,5 @@ def check(
     for twin in twins:
         twin_results.append(check_twin(tool, suite.model(twin.model), twin, workers=workers, timeout_s=timeout_s))
         seen(twin_results[-1])
-    return Report(model_results, twin_results, suite.unbroken())
+    scope = Scope([tool.release], [model.scope for model in models])
+    return Report(model_results, twin_results, suite.unbroken(), scope)

@@ -114,6 +114,9 @@ def _summarize(console: Console, report: Report) -> None:
             console.print(f"\ntwin {twin.twin}: {trouble}", markup=False)
     for check_name in report.unbroken:
         console.print(f"\n{check_name}: no twin breaks it, so that it holds is no evidence: add one", markup=False)
+    console.print("", *(line for release in report.scope.tlc for line in release.lines()), sep="\n", markup=False)
+    if skipped := [each.name for each in report.scope.specs if tlc.DEADLOCK in each.not_checked]:
+        console.print(f"not checked: deadlock (switched off) in {', '.join(skipped)}", markup=False)
     results: list[ModelResult | TwinResult] = [*report.models, *report.twins]
     faults = sum(result.fault is not None or result.cannot is not None for result in results) + len(report.unbroken)
     states = sum(model.distinct_states for model in report.models)

@@ -5,6 +5,7 @@ them is kept. `checker/manifest.py` explains the types of domains.
 """
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any, Final
 
 from checker.literals import corrupted, literal
@@ -65,14 +66,14 @@ class _Lists(dict[object, int]):
 class Literals(dict[object, int]):
     """JSON values, numbered in order of first appearance across all traces. The keys are their TLA+ literals."""
 
-    def __init__(self, *, sets: bool) -> None:
+    def __init__(self, *, sets: bool, model_values: Sequence[str]) -> None:
         super().__init__()
-        self._sets = sets
+        self._literal = partial(literal, sets=sets, model_values=frozenset(model_values))
         self._values: list[object] = []
 
     def __getitem__(self, value: object) -> int:
         try:
-            number = self.setdefault(literal(value, sets=self._sets), len(self))
+            number = self.setdefault(self._literal(value), len(self))
         except (ValueError, RecursionError) as error:
             raise KeyError(f"is no TLA+ value: {error}") from error
         if number == len(self._values):
@@ -91,6 +92,7 @@ class Ordinals:
         self.pair_base = len(nodes) + 1
         self.sets = _Sets(self.nodes)
         self.lists = _Lists()
+        self._model_values = manifest.model_values
         self._domains = manifest.domains
         self.tables: dict[str, dict[object, int]] = {
             name: self._table(domain) for name, domain in manifest.domains.items()
@@ -137,7 +139,7 @@ class Ordinals:
             case "set":
                 return self.sets
             case "value":
-                return Literals(sets=domain.sets)
+                return Literals(sets=domain.sets, model_values=self._model_values)
             case "list":
                 return self.lists
             case "enum":

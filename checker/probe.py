@@ -8,11 +8,11 @@ even if an earlier one failed, so that of the messages in a bag the nearest is c
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final, Literal, cast
 
 from checker import tla_source
-from checker.driver import STEP
+from checker.driver import IN_NEXT, STEP
 from checker.evaluate import EVENT, Evaluated, Explanation
 from checker.replay import Replay
 from checker.tla_formula import AND, Exists, If, Junction, Let, body_of, one_line, outermost
@@ -26,6 +26,11 @@ POINTS_MAX: Final = 3_000
 
 ALTERNATIVES_MAX: Final = 3
 """How many disjuncts are shown that failed after getting equally far."""
+
+_OUTSIDE_NEXT: Final = "its action allows it, but it is not a step of the spec's Next"
+_NEXT_REMEDY: Final = (
+    "if Next has bounds for model checking, raise them in spec.constants, or set spec.check_next = false"
+)
 
 _BOOKKEEPING = re.compile(rf"\b({STEP}|TraceVariables)\b")
 _FIELD = re.compile(r"(?<![\w.])(?!e\.)(\w+)\.(\w+)")
@@ -87,6 +92,16 @@ class _Copy:
         self.definitions: list[str] = []
         self._replaced = replaced
         self._is_thorough = is_thorough
+        self._mapped: frozenset[str] = frozenset()
+
+    def step(self, operator: str) -> str:
+        """A copy of an event's action and, if the module has it, of the check that it is a step of Next."""
+        self._mapped = frozenset()
+        action = self.formula(f"{operator}(e)")
+        if IN_NEXT not in self.source.definitions:
+            return action
+        self._mapped = self.source.used_by([operator])
+        return f"({action} /\\ {self.formula(IN_NEXT)})"
 
     def formula(self, text: str, calls: tuple[int, ...] = (0,), later: Sequence[str] = ()) -> str:
         """An equivalent formula that prints. It is inside the `calls`, and followed by the `later` conjuncts."""
@@ -96,7 +111,11 @@ class _Copy:
                 return "(" + " /\\ ".join(copies) + ")"
             case Junction(_, parts):
                 mark = _print("passed", self._add(_Point("branch", calls[-1])))
-                return "(" + " \\/ ".join(f"({mark} /\\ {self.formula(part, calls)})" for part in parts) + ")"
+                # Of Next, only the disjuncts that have most in common with the event's action are worth showing.
+                shared = {part: len(self._mapped & self.source.used_by(re.findall(r"\w+", part))) for part in parts}
+                most = max(shared.values())
+                copies = [self.formula(part, calls) if shared[part] == most else _verbatim(part) for part in parts]
+                return "(" + " \\/ ".join(f"({mark} /\\ {each})" for each in copies) + ")"
             case Exists() as exists:
                 return self._exists(exists, calls)
             case Let(head, body):
@@ -126,6 +145,8 @@ class _Copy:
         name, arguments = tla_source.call(text) or (text.strip(), [])
         called = self.source.definitions.get(name)
         if called is None or name in self._replaced or len(calls) > CALL_DEPTH_MAX or len(self.points) > POINTS_MAX:
+            return None
+        if not all(map(str.isidentifier, called.parameters)):  # it takes an operator
             return None
         if name in called.words and any(self.points[call].text == name for call in calls):
             return None
@@ -179,7 +200,7 @@ def _definitions(copy: _Copy, explanations: Sequence[Explanation], *, is_generat
     event = f"TraceFields({EVENT})" if is_generated else EVENT
     cases = [
         f"Kind({EVENT}) = K_{kind} -> ({_print('state', 'trace', list(each.state_probes.values()))} /\\ "
-        f"((ENABLED {copy.formula(f'{each.operator}(e)')}) => {_print('enabled', 0)}))"
+        f"((ENABLED {copy.step(each.operator)}) => {_print('enabled', 0)}))"
         for kind, each in {each.kind: each for each in explanations}.items()
     ]
     probed = f"TraceProbed == cursor = Len(Traces[trace]) => \\A e \\in {{{event}}} : CASE " + "\n[] ".join(cases)
@@ -211,9 +232,10 @@ def _dead_ends(printed: Sequence[str]) -> dict[int, list[_State]]:
 def _explained(explanation: Explanation, copy: _Copy, states: Sequence[_State]) -> Evaluated:
     points = copy.points
 
-    def nearness(attempt: _Attempt) -> tuple[int, int]:
+    def nearness(attempt: _Attempt) -> tuple[bool, int, int]:
         held = sum(points[number].role == "formula" for number in attempt.passed) + attempt.held_later
-        return held, -max(1, len(_failed(explanation, points, attempt).differences))
+        is_in_next = any(points[number].text == IN_NEXT for number in (*attempt.passed, attempt.failed))
+        return is_in_next, held, -max(1, len(_failed(explanation, points, attempt).differences))
 
     ranked = [(nearness(attempt), attempt, state) for state in states for attempt in state.attempts]
     if not ranked:
@@ -229,7 +251,8 @@ def _explained(explanation: Explanation, copy: _Copy, states: Sequence[_State]) 
     words = words.union(*(copy.source.definitions[name].words for name in copy.source.used_by(words)))
     variables, enabled = explanation.state(dict(zip(explanation.state_probes, _items(state.values), strict=False)))
     note = f"this is the nearest of {len(ranked):,} ways to take the step" if len(ranked) > 1 else ""
-    return Evaluated(conjuncts, {name: text for name, text in variables.items() if name in words}, enabled, note)
+    found = Evaluated(conjuncts, {name: text for name, text in variables.items() if name in words}, enabled, note)
+    return replace(found, reason=_OUTSIDE_NEXT, note=_NEXT_REMEDY) if rank[0] else found
 
 
 def _passed(explanation: Explanation, points: Sequence[_Point], attempt: _Attempt) -> Iterator[Conjunct]:

@@ -3,7 +3,7 @@
 A trace is accepted only if TLC printed that it reached the trace's end; all others are refused. The run counts as
 unchecked unless three more things hold: TLC ended normally, the number of distinct states matches the number of events,
 and in each TLC a canary, a real trace with one corrupted field, was refused at exactly that event. If the
-manifest allows branching, there may be more states than events. A state that violates an invariant refuses its trace.
+manifest allows branching, there may be more states than events. A violated invariant or property refuses its trace.
 
 A trace module must have the variables `trace` and `cursor`, and a constraint that prints <<"OK", trace>> at the end.
 """
@@ -19,7 +19,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final, Self
 
-from checker import canary, tlc
+from checker import canary, tlc, tlc_config
 from checker.behaviours import Segment, segments_of
 from checker.causes import CauseFault, CauseRules
 from checker.coverage import Coverage
@@ -28,6 +28,7 @@ from checker.errors import CannotCheck
 from checker.load import Traces
 from checker.manifest import Manifest
 from checker.pack import PackedTrace, Packer, Record
+from checker.scope import Release
 from checker.trace_data import data_module
 
 BATCH_EVENTS_MAX: Final = 100_000
@@ -76,6 +77,7 @@ class Replayed:
     collision: str = ""
     troubles: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
+    releases: set[Release] = field(default_factory=set)
 
 
 class Replay:
@@ -196,16 +198,17 @@ class Replay:
         with (folder / "TraceData.tla").open("w", encoding="utf-8") as file:
             file.writelines(data_module(self.packer, packed))
 
-    def _run(self, batch: Batch, module: str | None = None) -> tlc.Outcome:
+    def _run(self, batch: Batch, module: str | None = None, timeout_s: float | None = None) -> tlc.Outcome:
         return self._tool.replay(
             batch.folder / f"{module or self.manifest.trace_module}.tla",
             libraries=self.manifest.search_path,
             heap_mb=max(HEAP_MB, HEAP_BYTES_AN_EVENT * sum(map(len, batch.events)) // 2**20),
-            timeout_s=self._timeout_s,
+            timeout_s=timeout_s or self._timeout_s,
         )
 
     def _judge(self, replayed: Replayed, batch: Batch, outcome: tlc.Outcome) -> None:
-        reached = {int(match[1]) for line in outcome.printed if (match := _OK.match(line))}
+        reached = _reached(outcome)
+        replayed.releases.add(outcome.release)
         if outcome.error is not None or outcome.exit_code != 0:
             replayed.canary = False
             replayed.troubles.append(self._refuse_violation(batch, outcome) or self._trouble(batch, outcome))
@@ -239,8 +242,12 @@ class Replay:
         segment = self._segments[batch.segments[number - 1]]
         is_within_event = f"{STEP} = " in state and f"{STEP} = <<0, 0>>" not in state
         place = cursor - 1 if is_within_event else cursor - 2
-        text = f"{outcome.violated} does not hold {'after it' if place >= 0 else 'in the initial state'}"
-        fault = CauseFault(segment.offset + max(place, 0), "invariant", text)
+        properties = tlc_config.names(self.driver.config, "PROPERTY")
+        is_invariant = not properties or outcome.violated in tlc_config.names(self.driver.config, "INVARIANT")
+        is_named = is_invariant or outcome.violated in properties
+        name = outcome.violated if is_named else f"{outcome.violated}, a part of {' or '.join(properties)},"
+        text = f"{name} does not hold {'after it' if place >= 0 else 'in the initial state'}"
+        fault = CauseFault(segment.offset + max(place, 0), "invariant" if is_invariant else "property", text)
         if fault.position <= self.cause_faults.get(segment.key, fault).position:
             self.cause_faults[segment.key] = fault
         return f"TLC stopped at the violation of {outcome.violated}, before the end of its traces"
@@ -250,6 +257,8 @@ class Replay:
         reason = outcome.violated or outcome.error or f"exit code {outcome.exit_code}"
         if self.manifest.spec is not None:
             reason += self.driver.quote(reason)
+            if outcome.timed_out and self.manifest.spec.check_next:
+                reason += "; if Next has many choices, spec.check_next = false saves time"
         number, cursor = _position(_last_state(outcome))
         if 0 < number <= len(batch.events) and 0 < cursor <= len(batch.events[number - 1]):
             index = batch.events[number - 1][cursor - 1]
@@ -316,8 +325,28 @@ class Replay:
         segment = self._segments[after - 1]
         return self._pack(segment, place + 1 - segment.offset)
 
+    def first_segments(self, events_max: int) -> Iterator[PackedTrace]:
+        """Pack the segments again, up to this many events in all."""
+        for segment in self._segments:
+            if events_max <= 0:
+                return
+            yield self._pack(segment, events_max)
+            events_max -= len(segment.indices)
+
+    def try_traces(self, packed: Sequence[PackedTrace], timeout_s: float) -> dict[int, bool]:
+        """Whether TLC accepts each of these traces, by its place from 0.
+
+        If TLC stops at an error or a violation, there is only the trace that caused it, or none if that is not known.
+        """
+        outcome, _ = self.run_beside(packed, "TraceVariants", "", "", timeout_s)
+        if outcome.exit_code == 0 and outcome.finished:
+            reached = _reached(outcome)
+            return {place: place + 1 in reached for place in range(len(packed))}
+        number, _ = _position(_last_state(outcome))
+        return {number - 1: False} if number else {}
+
     def run_beside(
-        self, packed: Sequence[PackedTrace], name: str, definitions: str, config: str
+        self, packed: Sequence[PackedTrace], name: str, definitions: str, config: str, timeout_s: float | None = None
     ) -> tuple[tlc.Outcome, Batch]:
         """Run TLC on these traces with a module that extends the trace module by some definitions."""
         batch = self._folder(packed)
@@ -326,7 +355,7 @@ class Replay:
         (batch.folder / f"{name}.tla").write_text(text, encoding="utf-8")
         whole = f"{self.driver.config}\n{config}\n"
         (batch.folder / f"{name}.cfg").write_text(whole, encoding="utf-8")
-        return self._run(batch, name), batch
+        return self._run(batch, name, timeout_s), batch
 
 
 def _partition(lengths: Sequence[int], jvms: int) -> Iterator[list[int]]:
@@ -341,6 +370,11 @@ def _partition(lengths: Sequence[int], jvms: int) -> Iterator[list[int]]:
         batches[emptiest].append(key)
         loads[emptiest] += lengths[key]
     return (keys for keys in batches if keys)
+
+
+def _reached(outcome: tlc.Outcome) -> set[int]:
+    """The numbers of the traces whose end TLC reached."""
+    return {int(match[1]) for line in outcome.printed if (match := _OK.match(line))}
 
 
 def _last_state(outcome: tlc.Outcome) -> str:

@@ -1,7 +1,7 @@
 """Takes a TLA+ formula apart, one level at a time: conjunction, disjunction, \\E, LET and IF.
 
 Each part is text that keeps its columns, since bulleted lists depend on them ("Specifying Systems", 15.2.2). Whatever
-is not recognised stays whole. This serves explanations and `checker new-spec`; no verdict depends on it.
+is not recognised stays whole.
 """
 
 import re

@@ -1,14 +1,15 @@
 """Reads a little TLA+ source: modules that extend each other, their definitions, and flat lists of conjuncts.
 
 TLC can evaluate the i-th conjunct of a definition by name (`Op(x)!i`, section 17 of "TLA+2: A Preliminary Guide"), but
-cannot report its text. Definitions must begin in the first column to be found. Formulas other than flat lists
-`/\\ a /\\ b` are left to checker/tla_formula.py. A verdict depends only on the lists of variables and constants, and
-TLC stops if one is missing there.
+cannot report its text. A definition must begin a line to be found. Formulas other than flat lists
+`/\\ a /\\ b` are left to checker/tla_formula.py. TLC stops if a variable or a constant is missed here; if Init or Next
+is, the verdict says that it was not checked.
 """
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from itertools import pairwise
 from pathlib import Path
 from typing import Final
 
@@ -20,10 +21,12 @@ _TOKEN = re.compile(
     r'"(?:[^"\\]|\\.)*"'
     r"|<<|>>|<=>|=>|==|\|->|->|:>|@@|\\/|/\\|\\[A-Za-z]+|/=|>=|<=|=<|\.\.|[A-Za-z_][A-Za-z0-9_]*|[^\s]"
 )
-_DEFINITION = re.compile(r"^([A-Za-z_]\w*)(?:\(([^()=]*)\))?\s*==(?!=)[ ]?", re.MULTILINE)
+_HEAD: Final = r"(\w+)\s*(?:\(((?:[^()=]|\([_, ]*\))*)\))?\s*==(?!=)"
+_DEFINITION = re.compile(rf"[ \t]*{_HEAD}[ ]?")
 _SECTION = re.compile(
-    r"^(?:[A-Za-z_]\w*(?:\([^()=]*\))?\s*==(?!=)|VARIABLES?\b|CONSTANTS?\b|ASSUME\b|THEOREM\b|LEMMA\b|-{4,}|={4,}"
-    r"|LOCAL\b|INSTANCE\b|RECURSIVE\b)",
+    rf"^[ \t]*(?:{_HEAD}|\w+ ?\[[^=\n]*\]\s*==|\w+ *(?:\\[a-z]+ |[^\w\s(),]+) *\w+ *==(?!=)|-{{4,}}|={{4,}}"
+    r"|(?:VARIABLES?|CONSTANTS?|ASSUME|ASSUMPTION|AXIOM|THEOREM|LEMMA|COROLLARY|PROPOSITION|USE|HIDE|LOCAL|INSTANCE"
+    r"|RECURSIVE)\b)",
     re.MULTILINE,
 )
 _NAMES: Final = r"\s+(\w+(?:\([_, ]*\))?(?:\s*,\s*\w+(?:\([_, ]*\))?)*)"
@@ -31,6 +34,10 @@ _EXTENDS = re.compile(rf"^ *EXTENDS{_NAMES}", re.MULTILINE)
 _IMPORTS = re.compile(rf"\b(?:EXTENDS|INSTANCE){_NAMES}")
 _VARIABLES = re.compile(rf"^ *VARIABLES?{_NAMES}", re.MULTILINE)
 _CONSTANTS = re.compile(rf"^ *CONSTANTS?{_NAMES}", re.MULTILINE)
+_INSTANCE = re.compile(r"\s*INSTANCE\s+(\w+)(?:\s+WITH\b(.*))?", re.DOTALL)
+_LET_OR_IN = re.compile(r'"(?:[^"\\\n]|\\.)*"|\b(LET|IN)\b')
+NAME: Final = re.compile(r'"[^"]*"|\.\.|[.\\!]\w+|\w+\s*\|->|(?:\]|>>)_|(\w+)')
+"""Its group is a name; it is empty for strings, operators, the fields of records and the members of instances."""
 _IN_CODE = re.compile(r'\(\*|\\\*.*|(?P<string>"(?:[^"\\\n]|\\.)*")')
 _IN_COMMENT = re.compile(r"\(\*|\*\)")
 _PRIMED = re.compile(r"[\w\])]'|\bUNCHANGED\b")
@@ -63,6 +70,12 @@ class Source:
     variables: tuple[str, ...]
     modules: frozenset[str]
     constants: tuple[str, ...]
+    texts: Mapping[str, str]
+
+    def instance(self, name: str) -> "tuple[Source, dict[str, str]] | None":
+        """If `name == INSTANCE M WITH ...`, the source of M and the expression for each substituted name."""
+        found = _INSTANCE.match(self.definitions[name].body) if name in self.definitions else None
+        return (parse(self.texts, found[1]), _substitutions(found[2])) if found else None
 
     def used_by(self, names: Iterable[str]) -> frozenset[str]:
         """The definitions among these names, and all that they mention, directly or through others."""
@@ -86,20 +99,75 @@ def read(folder: Path, module: str) -> Source:
 
 
 def parse(texts: Mapping[str, str], module: str) -> Source:
-    """Parse a module and the modules that it extends, as far as `texts` has them by name."""
+    """Parse a module and those that it extends, or instantiates without a name, as far as `texts` has them."""
     definitions: dict[str, Definition] = {}
     variables: dict[str, None] = {}
     constants: dict[str, None] = {}
     waiting, seen = [module], {module}
     while waiting:
         name = waiting.pop()
-        text = without_comments(texts.get(name, "")).partition("\n====")[0]
-        definitions.update((definition.name, definition) for definition in _definitions(text, name))
+        text = _code(texts.get(name, ""))
+        for start, end in _units(text):
+            if head := _DEFINITION.match(text, start):
+                definitions.setdefault(head[1], _definition(head, end, name))
+            elif instance := _INSTANCE.match(text, start, end):
+                others = {other: texts[other] for other in texts if other != name}  # ends a cycle
+                definitions = _instantiated(parse(others, instance[1]), _substitutions(instance[2])) | definitions
         variables |= _declared(_VARIABLES, text)
         constants |= _declared(_CONSTANTS, text)
         waiting.extend(other for other in _declared(_EXTENDS, text) if other not in seen)
         seen.update(waiting)
-    return Source(definitions, tuple(variables), frozenset(seen), tuple(constants))
+    return Source(definitions, tuple(variables), frozenset(seen), tuple(constants), texts)
+
+
+def renamed(formula: str, names: Mapping[str, str]) -> str:
+    """The formula with these names replaced, and its lines indented so that bulleted lists stay aligned."""
+    lines: list[str] = []
+    bullets: list[tuple[int, int]] = []  # the old column of each open list, and how far it has moved
+    for line in formula.split("\n"):
+        indent = len(line) - len(line.lstrip())
+        bullets = [each for each in bullets if each[0] <= indent or not line.strip()]
+        new, column = " " * (bullets[-1][1] if bullets else 0), 0
+        for piece in re.split(r"(?=/\\|\\/)", line):
+            if piece.startswith(("/\\", "\\/")):
+                bullets.append((column, len(new) - column))
+            text = NAME.sub(lambda word: names.get(word[1], word[0]), piece)
+            new, column = new + text.ljust(len(piece)), column + len(piece)
+        lines.append(new)
+    return "\n".join(lines)
+
+
+def _code(text: str) -> str:
+    """A module without comments, and without the text before and after it. Lines keep their numbers."""
+    start = header.start() if (header := re.search(r"-{4,}\s*MODULE\b", text)) else 0
+    return "\n" * text.count("\n", 0, start) + without_comments(text[start:]).partition("\n====")[0]
+
+
+def _units(text: str) -> Iterator[tuple[int, int]]:
+    """Where each definition, declaration or theorem begins and ends. The definitions in a LET are not units."""
+    starts = []
+    depth = position = 0
+    for match in _SECTION.finditer(text):
+        keywords = _LET_OR_IN.findall(text, position, match.start())
+        depth += keywords.count("LET") - keywords.count("IN")
+        if depth <= 0 and not text[position : match.start()].rstrip().endswith("=="):
+            starts.append(match.start())
+        position = match.start()
+    return pairwise([*starts, len(text)])
+
+
+def _substitutions(text: str | None) -> dict[str, str]:
+    pieces = re.split(r",?\s*(\w+)\s*<-", text or "")[1:]
+    values = (" ".join(piece.split()) for piece in pieces[1::2])
+    return {name: each if each.isidentifier() else f"({each})" for name, each in zip(pieces[::2], values, strict=True)}
+
+
+def _instantiated(source: Source, substitutions: Mapping[str, str]) -> dict[str, Definition]:
+    definitions = {}
+    for name, definition in source.definitions.items():
+        body = renamed(definition.body, substitutions)
+        definitions[name] = replace(definition, body=body, words=frozenset(re.findall(r"\w+", body)))
+    return definitions
 
 
 def dependencies(texts: Mapping[str, str], module: str) -> dict[str, str]:
@@ -135,26 +203,23 @@ def _blanks(text: str) -> str:
     return "\n".join(" " * len(line) for line in text.split("\n"))
 
 
-def _definitions(text: str, module: str) -> Iterator[Definition]:
-    for match in _DEFINITION.finditer(text):
-        following = _SECTION.search(text, match.end())
-        end = following.start() if following else len(text)
-        line = text.rfind("\n", 0, match.end()) + 1
-        # blanks for the head, to keep the columns of a list that begins on the same line
-        body = " " * (match.end() - line) + text[match.end() : end]
-        parameters = tuple(name.strip() for name in match[2].split(",")) if match[2] else ()
-        conjuncts = _conjuncts(body)
-        first = text.count("\n", 0, line)
-        yield Definition(
-            match[1],
-            parameters,
-            tuple(conjunct for conjunct, _ in conjuncts),
-            has_prime(body),
-            module,
-            tuple(range(first + lines.start, first + lines.stop) for _, lines in conjuncts),
-            frozenset(re.findall(r"\w+", body)),
-            body,
-        )
+def _definition(head: re.Match[str], end: int, module: str) -> Definition:
+    text = head.string
+    line = text.rfind("\n", 0, head.end()) + 1
+    # blanks for the head, to keep the columns of a list that begins on the same line
+    body = " " * (head.end() - line) + text[head.end() : end]
+    conjuncts = _conjuncts(body)
+    first = text.count("\n", 0, line)
+    return Definition(
+        head[1],
+        tuple(re.findall(r"\w+(?:\s*\([_, ]*\))?", head[2] or "")),
+        tuple(conjunct for conjunct, _ in conjuncts),
+        has_prime(body),
+        module,
+        tuple(range(first + lines.start, first + lines.stop) for _, lines in conjuncts),
+        frozenset(re.findall(r"\w+", body)),
+        body,
+    )
 
 
 def _conjuncts(body: str) -> list[tuple[str, range]]:

@@ -4,6 +4,8 @@ from typing import Final, Literal
 
 import msgspec
 
+from checker.scope import Scope
+
 SCHEMA: Final = 1
 Status = Literal["accepted", "refused", "unchecked"]
 EXIT_CODES: Final[dict[Status, int]] = {"accepted": 0, "refused": 1, "unchecked": 2}
@@ -30,7 +32,7 @@ class Refusal(msgspec.Struct, frozen=True, kw_only=True):
     `position` counts from 1. The first few refusals are explained in full; the others have their conjuncts up to the
     first false one, and no state.
     `rule` is set if the event was refused not by TLC, but by a rule on causes and on what messages carry, or
-    by an invariant.
+    by an invariant or a property.
     """
 
     key: str
@@ -82,6 +84,7 @@ class Verdict(msgspec.Struct, kw_only=True):
     notes: list[str]
     reasons: list[str]
     problems: list[str] = []
+    scope: Scope = msgspec.field(default_factory=Scope)
     schema: int = SCHEMA
 
     @property

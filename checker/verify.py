@@ -13,8 +13,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+import msgspec
+
 from checker import manifest as manifests
-from checker import tlc
+from checker import tlc, unconstrained
 from checker.behaviours import behaviours_of, only_since, read_traces
 from checker.coverage import never_taken
 from checker.errors import CannotCheck, unexpected
@@ -91,6 +93,8 @@ def verify(run_dir: Path, options: Options, notify: Callable[[str], None] = lamb
     try:
         require_regular_files(run_dir)
         with _replayer(options) as (tool, jvms):
+            if isinstance(tool, tlc.Tool):  # a cluster's workers report theirs with each outcome
+                verdict.scope.tlc.append(tool.release)
             _verify(run_dir, options, verdict, stages, tool, jvms)
     except CannotCheck as error:
         verdict.reasons.append(str(error))
@@ -155,6 +159,8 @@ def _verify(run_dir: Path, options: Options, verdict: Verdict, stages: Stages, t
         with stages.stage("replay"):
             replayed = replay.finish()
         _take(verdict, replay, replayed)
+        with stages.stage("scope"):
+            _add_scope(verdict, replay, replayed)
         with stages.stage("explain"):
             verdict.refused.extend(_refusals(replay, replayed, verdict.notes))
     if manifest.spec is not None and not _has_step(manifest, traces):
@@ -178,6 +184,7 @@ def _replay_also(
         replay.start(behaviours)
         replayed = replay.finish()
         _take(verdict, replay, replayed)
+        _add_scope(verdict, replay, replayed)
         verdict.refused.extend(_refusals(replay, replayed, verdict.notes))
     verdict.spec += f" and {manifest.name}"
     verdict.events += sum(map(len, behaviours))
@@ -217,6 +224,18 @@ def _take(verdict: Verdict, replay: Replay, replayed: Replayed) -> None:
     verdict.never_taken = never_taken(verdict.coverage)
     verdict.notes.extend(replayed.notes)
     verdict.reasons.extend(replayed.troubles)
+
+
+def _add_scope(verdict: Verdict, replay: Replay, replayed: Replayed) -> None:
+    verdict.scope.tlc.extend(sorted(replayed.releases.difference(verdict.scope.tlc), key=str))
+    if replayed.troubles and not replay.cause_faults:
+        return  # nothing was checked for certain
+    found = unconstrained.find(replay, is_accepted=not (replayed.refused or replay.cause_faults))
+    checks = replay.driver.checks
+    skipped = {} if replay.manifest.vary_fields else {"the effect of each field": "vary_fields is false"}
+    verdict.scope.specs.append(
+        msgspec.structs.replace(checks, not_checked=checks.not_checked | skipped, unconstrained=found)
+    )
 
 
 def _refusals(replay: Replay, replayed: Replayed, notes: list[str]) -> list[Refusal]:

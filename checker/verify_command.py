@@ -48,7 +48,7 @@ def verify_command(
     timeout_s: Annotated[float, typer.Option("--timeout", min=1, help="Time limit for each TLC, in seconds.")] = 900.0,
     since_ms: Annotated[int | None, typer.Option(help="Replay only keys with an event from this time_ms on.")] = None,
 ) -> None:
-    """Judge a run: is what really happened a behaviour of the spec, and were the answers to clients correct?
+    """Judge a run: does the spec allow what really happened, and were the answers to clients correct?
 
     With --cluster, the partitions of a big trace go to a Dask cluster: `dask
     scheduler`, and `dask worker ADDRESS` on each machine, all with this same
@@ -107,6 +107,7 @@ def junit_xml(verdict: Verdict) -> bytes:
         elif verdict.reasons:
             error = ElementTree.SubElement(case, "error", message="could not check")
             error.text = printable("\n".join(verdict.reasons))
+    ElementTree.SubElement(suite, "system-out").text = printable("\n".join(verdict.scope.lines()))
     suite.set("failures", str(sum(bool(lines) for lines in parts.values())))
     suite.set("errors", str(sum(not lines and bool(verdict.reasons) for lines in parts.values())))
     text: bytes = ElementTree.tostring(suite, encoding="utf-8", xml_declaration=True)
@@ -130,10 +131,12 @@ def _summarize(console: Console, verdict: Verdict) -> None:
         console.print(_coverage(verdict))
     if verdict.expected_states:
         _print_counts(console, verdict)
+    for line in verdict.scope.lines():
+        console.print(line, markup=False)
     counts = f"{len(verdict.refused)} traces refused, {len(verdict.history)} faults in the clients' histories"
     counts += f", {len(verdict.problems)} problems of the run itself"
     results = {
-        "accepted": f"accepted: what happened is a behaviour of {verdict.spec}",
+        "accepted": f"accepted: {verdict.scope.claim(verdict.spec)}",
         "refused": f"REFUSED: {counts}",
         "unchecked": "COULD NOT CHECK",
     }

@@ -31,8 +31,9 @@ from checker.driver import driver_of, source_of
 from checker.errors import CannotCheck
 from checker.libraries import write_modules
 from checker.manifest import Manifest
-from checker.model import Model, sections
+from checker.model import Model
 from checker.pack import Packer
+from checker.tlc_config import sections
 from checker.trace_data import data_module
 from checker.weakenings import Weakening, switched, weakened
 

@@ -9,6 +9,7 @@ from typing import Final, Literal
 
 import msgspec
 
+from checker.scope import Scope
 from tracegen.errors import HarnessError
 from tracegen.places import RunPlaces
 
@@ -42,6 +43,7 @@ class Verdict(msgspec.Struct, frozen=True):
     reasons: list[str] = []
     problems: list[str] = []
     stages: dict[str, float] = {}
+    scope: Scope = msgspec.field(default_factory=Scope)
 
 
 @dataclass(frozen=True)

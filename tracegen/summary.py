@@ -47,9 +47,10 @@ def of_check(checked: Checked) -> list[str]:
     """The checker's verdict."""
     verdict = checked.verdict
     lines = [line("events", f"{verdict.events:,} of {verdict.traces:,} objects replayed through the spec")]
+    lines += [line("" if number else "scope", text) for number, text in enumerate(verdict.scope.lines())]
     match verdict.status:
         case "accepted":
-            lines.append(line("verdict", "accepted: all that happened is a behaviour of the spec"))
+            lines.append(line("verdict", f"accepted: {verdict.scope.claim('the spec')}"))
         case "refused":
             lines.append(line("verdict", f"REFUSED: {_refusals(checked)}"))
             lines += [line("", text) for text in _reasons(checked)]

@@ -20,7 +20,7 @@ def new_spec_command(
     module: Annotated[Path, typer.Argument(help="The spec: a .tla file. It is not changed.")],
     out: Annotated[Path | None, typer.Option(help="The folder to write.", show_default="MODULE-trace")] = None,
     config: Annotated[
-        Path | None, typer.Option(help="A TLC configuration: constants, invariants.", show_default="MODULE.cfg")
+        Path | None, typer.Option(help="A TLC configuration: constants and checks.", show_default="MODULE.cfg")
     ] = None,
     constant: Annotated[
         list[str] | None, typer.Option(metavar="NAME=VALUE", help="A constant's value, in TLA+; may be repeated.")
@@ -28,6 +28,7 @@ def new_spec_command(
     library: Annotated[
         list[Path] | None, typer.Option(help="A folder or jar with modules that it extends; may be repeated.")
     ] = None,
+    tlc_jar: Annotated[Path | None, typer.Option("--tlc-jar", help="The tla2tools.jar to use.")] = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print the result as JSON and nothing else.")] = False,
 ) -> None:
     """Write a manifest, a trace module, a canary and a first run for a spec.
@@ -44,14 +45,15 @@ def new_spec_command(
             raise CannotCheck(f"{folder}: exists and is not empty; name another folder with --out")
         outline = outlines.read(module, config, _constants(constant or ()), library or ())
         with Progress("new-spec", "TLC simulates the spec"):
-            files = Skeleton(outline, walk(tlc.locate(), outline)).files(folder)
+            files = Skeleton(outline, walk(tlc.locate(tlc_jar), outline)).files(folder)
         _write(files)
     except (CannotCheck, OSError) as error:
         echo(str(error), err=True)
         raise typer.Exit(2) from error
     events = [action.name for action in outline.actions]
     guessed = {name: outline.constants[name] for name in outline.guessed}
-    verify = shlex.join(["checker", "verify", str(folder / RUN), "--manifest", str(folder / MANIFEST)])
+    jar = ["--tlc-jar", str(tlc_jar)] if tlc_jar else []
+    verify = shlex.join(["checker", "verify", str(folder / RUN), "--manifest", str(folder / MANIFEST), *jar])
     if as_json:
         echo_json({"files": sorted(map(str, files)), "events": events, "guessed": guessed, "next": verify})
         return

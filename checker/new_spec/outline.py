@@ -7,15 +7,15 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from checker import tla_source
+from checker import temporal, tla_source, tlc_config
 from checker.errors import CannotCheck
 from checker.libraries import COMMUNITY, module_texts
 from checker.literals import NULL
-from checker.model import sections
-from checker.tla_formula import OR, Exists, Junction, body_of, outermost
+from checker.tla_formula import OR, Exists, Junction, body_of, one_line, outermost
 from checker.tla_source import Source
 
-_ASSIGNED: Final = re.compile(r"(\w+)\s*(=|<-)")
+_ASSIGNED: Final = re.compile(r"(\w+)\s*(=|<-)\s*(?:\[\s*(\w+)\s*\])?")
+_STRING_OR_WORD: Final = re.compile(r'"[^"]*"|\w+')
 _NOTHING: Final = re.compile(r"(?i:nil|none|null|nobody|nothing)|No[A-Z]\w*")
 _ARITHMETIC: Final = r"(?:\.\.|[<>]=|=<|(?<![-<>=:])[<>](?![<>])|[+*%]|-(?!>)|\\[lg]eq|\\div)"
 
@@ -36,11 +36,14 @@ class Outline:
     module: str
     folders: tuple[Path, ...]
     source: Source
-    init: str
+    specification: str
+    init: Sequence[str]
     actions: Sequence[Action]
     constants: Mapping[str, str]
     guessed: Sequence[str]
     invariants: Sequence[str]
+    properties: Sequence[str]
+    model_values: Sequence[str]
 
 
 def read(module: Path, config: Path | None, given: Mapping[str, str], libraries: Sequence[Path]) -> Outline:
@@ -49,55 +52,80 @@ def read(module: Path, config: Path | None, given: Mapping[str, str], libraries:
         raise CannotCheck(f"{module}: is not a TLA+ module; name a .tla file")
     folders = (module.parent, *libraries)
     source = tla_source.parse(module_texts([*folders, COMMUNITY]), module.stem)
-    settings = _settings(config or module.with_suffix(".cfg"), required=config is not None)
-    init, step = _init_and_next(source, settings)
+    settings = _config(config or module.with_suffix(".cfg"), required=config is not None)
+    specification = _specification(module, source, settings)
+    init, step = temporal.init_and_next(source, specification)
+    assert step is not None
+    assigned, replaced = _constants(settings)
+    guessed = {name: _guess(name, source) for name in source.constants if name not in {**assigned, **replaced, **given}}
+    # An action that the configuration replaces must be called, not copied.
+    opaque = replace(source, definitions={n: d for n, d in source.definitions.items() if n not in {*replaced, *given}})
+    actions = list(_numbered(_actions(opaque, Action("Next", (), step), frozenset())))
+    single = {name: name for name, value in guessed.items() if value == name}
+    loggable, model_values = _loggable(assigned | single)
+    code = "\n".join(tla_source.dependencies(source.texts, module.stem).values())
+    strings = {*re.findall(r'"(\w+)"', code + settings), *re.findall(r"[\[,]\s*(\w+)\s*(?:\|->|:)", code)}
+    strings.update(action.name for action in actions)
+    return Outline(
+        module=module.stem,
+        folders=folders,
+        source=source,
+        specification=specification,
+        init=init,
+        actions=actions,
+        constants=guessed | loggable | replaced | dict(given),
+        guessed=list(guessed),
+        invariants=tlc_config.names(settings, "INVARIANT"),
+        properties=tlc_config.names(settings, "PROPERTY"),
+        model_values=[name for name in model_values if name not in strings],  # a log could not distinguish the two
+    )
+
+
+def _config(config: Path, *, required: bool) -> str:
+    if config.is_file():
+        return config.read_text(encoding="utf-8", errors="replace")
+    if required:
+        raise CannotCheck(f"{config}: no such file; name a configuration of TLC")
+    return ""
+
+
+def _specification(module: Path, source: Source, config: str) -> str:
+    """The formula for spec.specification."""
+    named, init, step = ("".join(tlc_config.names(config, keyword)) for keyword in ("SPECIFICATION", "INIT", "NEXT"))
+    if not step and temporal.split(source, named or "Spec"):
+        return named or "Spec"
+    remedy = "name INIT and NEXT in a file for --config"
+    if named:
+        raise CannotCheck(f"{module}: {named} is not of the form Init /\\ [][Next]_vars; {remedy}")
+    init, step = init or "Init", step or "Next"
     for name in (init, step):
         if name not in source.definitions:
-            raise CannotCheck(f"{module}: has no definition of {name}; name INIT and NEXT in a file for --config")
-    constants = dict(_constants(settings.get("CONSTANT", ""))) | dict(given)
-    guessed = {name: _guess(name, source) for name in source.constants if name not in constants}
-    actions = list(_numbered(_actions(source, Action(step, (), step), frozenset())))
-    invariants = re.findall(r"\w+", settings.get("INVARIANT", ""))
-    return Outline(module.stem, folders, source, init, actions, constants | guessed, list(guessed), invariants)
+            raise CannotCheck(f"{module}: has no definition of {name}; {remedy}")
+    return f"{init} /\\ [][{step}]_TraceVariables"
 
 
-def _settings(config: Path, *, required: bool) -> dict[str, str]:
-    """The sections of a configuration, by their keywords in the singular."""
-    if not config.is_file():
-        if required:
-            raise CannotCheck(f"{config}: no such file; name a configuration of TLC")
-        return {}
-    text = tla_source.without_comments(config.read_text(encoding="utf-8", errors="replace"))
-    text = re.sub(r"\b(CHECK_DEADLOCK|ALIAS|POSTCONDITION)\s+\w+|^ +", "", text, flags=re.MULTILINE)
-    settings: dict[str, str] = {}
-    for keyword, body in sections(text):
-        name = keyword.removesuffix("S")
-        settings[name] = f"{settings.get(name, '')} {body}".strip()
-    return settings
+def _constants(config: str) -> tuple[dict[str, str], dict[str, str]]:
+    """What a configuration assigns with `=`, and what it replaces with `<-`, by the keys of spec.constants."""
+    found: dict[str, dict[str, str]] = {"=": {}, "<-": {}}
+    pieces = _ASSIGNED.split(" ".join(body for keyword, body in tlc_config.sections(config) if keyword == "CONSTANT"))
+    for at in range(1, len(pieces), 4):
+        name, sign, module, value = pieces[at : at + 4]
+        found[sign][f"{module}!{name}" if module else name] = one_line(value)
+    return found["="], found["<-"]
 
 
-def _init_and_next(source: Source, settings: Mapping[str, str]) -> tuple[str, str]:
-    spec = source.definitions.get(settings.get("SPECIFICATION", "Spec"))
-    found = re.search(r"(\w+)\s*/\\\s*\[\]\s*\[\s*(\w+)\s*\]_", spec.body) if spec else None
-    init, step = found.groups() if found else ("Init", "Next")
-    return settings.get("INIT", init), settings.get("NEXT", step)
-
-
-def _constants(section: str) -> Iterator[tuple[str, str]]:
-    """The constants of a configuration. Model values become what a program can log: strings, or null."""
-    pieces = _ASSIGNED.split(section)[1:]
-    for name, sign, value in zip(pieces[::3], pieces[1::3], map(str.strip, pieces[2::3]), strict=True):
-        yield name, value if sign == "<-" else re.sub(r'"[^"]*"|\w+', lambda word: _loggable(word[0]), value)
-
-
-def _loggable(word: str) -> str:
-    if not word.isidentifier() or word in ("TRUE", "FALSE"):
-        return word
-    return NULL if _NOTHING.fullmatch(word) else f'"{word}"'
+def _loggable(values: Mapping[str, str]) -> tuple[dict[str, str], list[str]]:
+    """The values with model values as a program can log them: one as null, all others as the returned strings."""
+    words = dict.fromkeys(word for value in values.values() for word in _STRING_OR_WORD.findall(value))
+    names = [word for word in words if word.isidentifier() and word not in ("TRUE", "FALSE")]
+    null = next(filter(_NOTHING.fullmatch, names), None)
+    logged = {name: NULL if name == null else f'"{name}"' for name in names}
+    renamed = {name: tla_source.renamed(value, logged) for name, value in values.items()}
+    return renamed, [name for name in names if name != null]
 
 
 def _guess(name: str, source: Source) -> str:
-    """A small value that fits the way in which a constant is used."""
+    """A small value that fits the way in which a constant is used; its own name stands for a model value."""
     if (whole := re.sub(r"^Init(ial)?", "", name)) != name and whole in source.constants:
         return whole
     text = "\n".join(definition.body for definition in source.definitions.values())
@@ -105,7 +133,7 @@ def _guess(name: str, source: Source) -> str:
         return "3"
     if re.search(rf"(\\in|\\subseteq|SUBSET|Cardinality\(|Seq\()\s*{name}\b|\b{name}\s*(->|\\cup|\\union)", text):
         return "{" + ", ".join(f'"{name[0].lower()}{number}"' for number in (1, 2, 3)) + "}"
-    return _loggable(name)
+    return name
 
 
 def _actions(source: Source, action: Action, inside: frozenset[str]) -> Iterator[Action]:

@@ -8,7 +8,7 @@ import json
 import os
 import re
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -21,6 +21,7 @@ from checker.load import COMMON_FIELDS
 from checker.logs import ONLY_NODE
 from checker.new_spec.outline import Action, Outline
 from checker.new_spec.walk import Taken
+from checker.tla_source import renamed
 from checker.tla_value import parse
 
 MANIFEST: Final = "manifest.toml"
@@ -78,13 +79,7 @@ class Skeleton:
         fields = self._fields(action)
         formulas = [f"{name} \\in {hanging(members, len(name) + 5)}" for name, members in action.bounds]
         formulas.append(action.formula)
-        if not fields or not any("\n" in formula.strip() for formula in formulas):
-            return _renamed(
-                conjunction(formulas), {name: f"{_event_name(action)}.{field}" for name, field in fields.items()}
-            )
-        # Longer names would break the alignment of the lines.
-        names = "\n    ".join(f"{name} == {_event_name(action)}.{field}" for name, field in fields.items())
-        return f"LET {names}\nIN  {hanging(conjunction(formulas), 4)}"
+        return renamed(conjunction(formulas), {name: f"{_event_name(action)}.{each}" for name, each in fields.items()})
 
     def _node(self, step: Taken) -> str:
         named = [step.parameters[name] for name, field in self._fields(step.action).items() if field == "node"]
@@ -116,7 +111,6 @@ class Skeleton:
             (type(value) not in (int, str), isinstance(value, bool), step.action.name, field)
             for step in self._steps
             for field, value in self._changes(step).items()
-            if value is not None
         ]
         if not logged:
             raise CannotCheck(f"the steps of {self._outline.module} set no value that a canary could corrupt")
@@ -142,11 +136,6 @@ def _event_name(action: Action) -> str:
     return "traceEvent" if "e" in dict(action.bounds) or re.search(r"\be\b", action.formula) else "e"
 
 
-def _renamed(formula: str, names: Mapping[str, str]) -> str:
-    skipped = r'"[^"]*"|\.\.|[.\\]\w+|\w+\s*\|->'  # strings, operators and the fields of records
-    return re.sub(rf"{skipped}|\w+", lambda word: names.get(word[0], word[0]), formula)
-
-
 def _field(name: str) -> str:
     return f"spec_{name}" if name in COMMON_FIELDS or not name[0].isalpha() else name
 
@@ -154,5 +143,7 @@ def _field(name: str) -> str:
 def _toml(text: str) -> str:
     """A TOML string; a literal one where that saves escapes."""
     return (
-        f"'{text}'" if '"' in text and "'" not in text and text.isprintable() else json.dumps(text, ensure_ascii=False)
+        f"'{text}'"
+        if re.search(r'["\\]', text) and "'" not in text and text.isprintable()
+        else json.dumps(text, ensure_ascii=False)
     )

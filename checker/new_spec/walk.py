@@ -10,7 +10,7 @@ from typing import Any, Final, cast
 from checker import driver, tlc
 from checker.errors import CannotCheck
 from checker.libraries import COMMUNITY
-from checker.literals import NULL, as_json
+from checker.literals import as_json, model_constants, with_model_values
 from checker.new_spec.outline import Action, Outline
 from checker.tla_value import parse
 
@@ -37,10 +37,15 @@ def walk(tool: tlc.Tool, outline: Outline) -> list[Taken]:
         f"\n{name} was guessed to be {outline.constants[name]}; see --constant" for name in outline.guessed
     )
     if outcome.violated is not None:
-        raise CannotCheck(f"{outline.module} violates its own invariant {outcome.violated}; model-check it{guesses}")
+        raise CannotCheck(
+            f"{outline.module} violates its own invariant {outcome.violated}; model-check it, or "
+            f"leave it out of --config{guesses}"
+        )
     if outcome.error is not None:
         # The simulator of TLC 2.15 loses the messages of errors; a short search may meet the same one.
         error = outcome.error if outcome.timed_out else _run(tool, outline, None).error or "a step has no value"
+        if missing := re.search(r"Cannot find source file for module (\w+)", error):
+            raise CannotCheck(f"there is no module {missing[1]}; name its folder or jar with --library")
         raise CannotCheck(f"TLC cannot run {outline.module}: {error}{guesses}")
     walks: list[list[Taken]] = [[]]
     before: dict[str, Any] = {}
@@ -55,11 +60,14 @@ def walk(tool: tlc.Tool, outline: Outline) -> list[Taken]:
         before = after
     if not any(walks):
         raise CannotCheck(f"no action of {outline.module} changes its initial state{guesses}")
-    return max(walks, key=lambda steps: len({step.action.name for step in steps}))
+    return max(walks, key=lambda steps: (len({step.action.name for step in steps}), len(steps)))
 
 
 def _run(tool: tlc.Tool, outline: Outline, walks: tlc.Walks | None) -> tlc.Outcome:
     definitions, assignments = driver.constants(outline.constants, outline.source.definitions)
+    definitions = with_model_values(definitions, outline.model_values)
+    assignments = driver.model_assignments(outline.model_values) + assignments
+    init = driver.conjunction([*outline.init, "traceLast = <<0, 0, <<>> >>"])
     variables = f"<<{', '.join(outline.source.variables)}>>"
     steps = " \\/ ".join(_step(number, action) for number, action in enumerate(outline.actions))
     invariants = "".join(f"INVARIANT {name}\n" for name in outline.invariants)
@@ -68,14 +76,14 @@ def _run(tool: tlc.Tool, outline: Outline, walks: tlc.Walks | None) -> tlc.Outco
         module, config = Path(scratch) / "TraceWalk.tla", Path(scratch) / "TraceWalk.cfg"
         module.write_text(
             f"---- MODULE TraceWalk ----\nEXTENDS {outline.module}, Integers, TLC\n"
-            f"CONSTANT {NULL}\nVARIABLE traceLast\n{definitions}"
-            f"TraceInit == {outline.init} /\\ traceLast = <<0, 0, <<>> >>\n"
+            f"CONSTANTS {', '.join(model_constants(outline.model_values))}\nVARIABLE traceLast\n{definitions}"
+            f"TraceInit ==\n    {driver.hanging(init, 4)}\n"
             f'TraceNext == PrintT(<<"STATE", traceLast, {variables} >>) /\\ ({steps}) /\\ {variables}\' # {variables}\n'
             f'TraceBound == traceLast[1] = 0 \\/ TLCGet("distinct") < {SEARCHED_STATES_MAX}\n====\n',
             encoding="utf-8",
         )
         config.write_text(
-            f"INIT TraceInit\nNEXT TraceNext\nCONSTANT {NULL} = {NULL}\n{assignments}{invariants}{bound}",
+            f"INIT TraceInit\nNEXT TraceNext\n{assignments}{invariants}{bound}",
             encoding="utf-8",
         )
         libraries = [*outline.folders, COMMUNITY]

@@ -142,10 +142,8 @@ def summarize(verdict: Verdict, evidence: Evidence) -> Summary:
 
 def _sentence(verdict: Verdict) -> str:
     if verdict.status == "accepted":
-        return (
-            f"Everything that the nodes recorded is a behaviour of {verdict.spec}, "
-            "and no check of the clients' histories found a fault."
-        )
+        claim = verdict.scope.claim(verdict.spec)
+        return f"{claim[0].upper()}{claim[1:]}, and no check of the clients' histories found a fault."
     if verdict.status == "unchecked":
         return "There is no verdict on this run."
     wrong = []

@@ -8,7 +8,15 @@ from checker import class_archive, tlc
 
 def test_java_takes_tlc_from_the_archive() -> None:
     tool = tlc.locate()
-    command = [str(tool.java), *tool.java_options, "-Xlog:class+load", "-cp", str(tool.jar), "--dry-run", "tlc2.TLC"]
+    command = [
+        str(tool.java),
+        *tool.java_options,
+        "-Xlog:class+load",
+        "-cp",
+        ":".join(map(str, tool.jars)),
+        "--dry-run",
+        "tlc2.TLC",
+    ]
     assert "tlc2.TLC source: shared objects file" in subprocess.run(command, capture_output=True, text=True).stdout
 
 

@@ -117,7 +117,9 @@ def test_only_what_differs_is_printed(verdict: Verdict, tmp_path: Path) -> None:
 @pytest.mark.parametrize(("term", "expected"), [(49, 3), pytest.param(51, 1, marks=pytest.mark.deep)])
 def test_a_state_that_violates_an_invariant_refuses_the_run(tmp_path: Path, term: int, expected: int) -> None:
     log = write_log(tmp_path, [line("a", "Boot", term), *raises(50, 53)])
-    [refusal] = verify(log, Options(write_manifest(tmp_path, UNSPLIT))).refused
+    [refusal] = verify(
+        log, Options(write_manifest(tmp_path, UNSPLIT | {"[spec]": "[spec]\ncheck_next = false"}))
+    ).refused
     assert (refusal.rule, refusal.line) == ("invariant", expected) and "Bounded" in refusal.text
 
 

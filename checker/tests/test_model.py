@@ -26,7 +26,14 @@ Small == x <= Top
 NotNegative == x >= 0
 ====
 """
-CONFIG = "\\* Counts to three.\n\\* distinct states: 4\nSPECIFICATION Spec\nCONSTANT Top = 3\nINVARIANTS\n    Small\n"
+CONFIG = """\\* Counts to three.
+\\* distinct states: 4
+CHECK_DEADLOCK FALSE
+SPECIFICATION Spec
+CONSTANT Top = 3
+INVARIANTS
+    Small
+"""
 TWIN = """[[twin]]
 name = "counts-on"
 model = "small"
@@ -61,6 +68,22 @@ def counter(tmp_path: Path) -> Write:
 def run_command(specs: Path, *options: str) -> tuple[int, str]:
     result = CliRunner().invoke(app, ["model", "--spec", "counter", "--specs", str(specs), "--workers", "1", *options])
     return result.exit_code, " ".join(result.output.split())
+
+
+@pytest.mark.parametrize(
+    ("line", "default", "expected"),
+    [
+        ("", "", (1, "deadlock reached")),
+        ("CHECK_DEADLOCK TRUE", "check_deadlock = false", (1, "deadlock reached")),
+        ("", "check_deadlock = false", (0, "not checked: deadlock")),
+    ],
+)
+def test_a_deadlock_is_an_error_unless_it_is_switched_off(
+    counter: Write, line: str, default: str, expected: tuple[int, str]
+) -> None:
+    specs = counter(CONFIG.replace("CHECK_DEADLOCK FALSE", line), f"{default}\n{TWIN}")
+    code, output = run_command(specs, "--only", "small")
+    assert code == expected[0] and expected[1] in output and "TLC 2." in output
 
 
 def test_a_spec_that_is_as_it_should_be_exits_with_0(counter: Write) -> None:
@@ -150,6 +173,6 @@ def test_a_spec_without_models_cannot_be_checked(tmp_path: Path) -> None:
 def test_a_configuration_for_one_check_keeps_everything_but_what_was_checked() -> None:
     config = "\\* Head.\nSPECIFICATION S\nCONSTANTS\n    A = 1 \\* why\n    B <- C\nINVARIANTS\n    I J\nCONSTRAINT K\n"
     assert model.checking_only(config, "J") == (
-        "SPECIFICATION S\nCONSTANTS\n    A = 1 \n    B <- C\nCONSTRAINT K\nINVARIANT J\n"
+        "SPECIFICATION S\nCONSTANT\n    A = 1 \n    B <- C\nCONSTRAINT K\nINVARIANT J\n"
     )
     assert model.checking_only("SPECIFICATION S\nINVARIANT I\nPROPERTIES L M\n", "M") == "SPECIFICATION S\nPROPERTY M\n"

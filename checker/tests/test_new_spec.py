@@ -21,6 +21,31 @@ Step == \E e \in 1..2 : /\ seq > 0 /\ seq' = seq - e
 Spec == Start /\ [][Step]_<<seq, seen>>
 ====
 """
+IDIOMS = {
+    "Base.tla": r"""---- MODULE Base ----
+EXTENDS Integers
+CONSTANT P
+VARIABLE x
+Top == CHOOSE n \in Nat : n > 1
+  Init == x = [p \in P \cup {0} |-> 0]
+Next == \E p \in P : x[p] < Top /\ \/ x' = [x EXCEPT ![p] = @ + 1]
+                                   \/ x' = [x EXCEPT ![p] = @ + 2]
+====""",
+    "Idioms.tla": r"""Text before the module (* is ignored.
+---- MODULE Idioms ----
+EXTENDS Integers, TLAPS
+CONSTANTS P, Nil, NoValue
+ASSUME Nil # NoValue
+VARIABLE counters
+INSTANCE Base WITH x <- counters
+Small == 3
+Grows == [][\A p \in P : counters'[p] >= counters[p]]_counters
+Ends == <>(counters[0] = 1)
+THEOREM Init => Init BY PTL, SMTT(5)
+====""",
+    "Idioms.cfg": """INIT Init NEXT Next PROPERTIES Grows Ends
+CONSTANTS P = {p1, p2} Nil = Nil NoValue = NoValue Top <- [Base]Small""",
+}
 
 
 def new_spec(module: Path, folder: Path) -> list[str]:
@@ -34,6 +59,15 @@ def test_the_first_run_is_accepted(tmp_path: Path) -> None:
     verdict = json.loads(CliRunner().invoke(app, [*new_spec(SPEC, tmp_path), "--json"]).stdout)
     assert (verdict["status"], verdict["canary"], verdict["traces"]) == ("accepted", True, 1)
     assert list(verdict["coverage"]) == ["Raise", "Send", "Receive", "Toss"]
+
+
+@pytest.mark.gate
+def test_common_idioms_are_understood_and_properties_carried_over(tmp_path: Path) -> None:
+    for name, text in IDIOMS.items():
+        (tmp_path / name).write_text(text)
+    result = CliRunner().invoke(app, new_spec(tmp_path / "Idioms.tla", tmp_path / "out"))
+    assert result.exit_code == 0, result.output
+    assert "Init, Next, Grows" in result.stdout and "not checked: Ends" in result.stdout
 
 
 @pytest.mark.deep
@@ -59,7 +93,7 @@ def test_constants_come_from_the_options_the_configuration_or_their_use(tmp_path
     config.write_text("CONSTANTS Server = {x, y}\n  Nil = Nil MaxTerm = 2\nINVARIANT Bounded\nCHECK_DEADLOCK FALSE\n")
     read = outline.read(SPEC, config, {"MaxTerm": "9"}, ())
     assert read.constants == {"Server": '{"x", "y"}', "Nil": "TraceNull", "MaxTerm": "9"}
-    assert (read.invariants, read.guessed) == (["Bounded"], [])
+    assert (read.invariants, read.guessed) == (("Bounded",), [])
     assert list(outline.read(SPEC, None, {}, ()).constants.values()) == ['{"s1", "s2", "s3"}', "TraceNull", "3"]
 
 
@@ -70,6 +104,7 @@ def test_constants_come_from_the_options_the_configuration_or_their_use(tmp_path
         ([str(RELAY.parent / "toy" / "Lock.tla")], "has no definition of Init"),
         ([str(SPEC), "--constant", "Nil"], "write NAME=VALUE"),
         ([str(SPEC), "--config", "missing.cfg"], "no such file"),
+        ([str(SPEC), "--tlc-jar", "missing.jar"], "no such file"),
         ([str(SPEC), "--out", str(RELAY)], "is not empty"),
     ],
 )

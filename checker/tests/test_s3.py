@@ -16,7 +16,7 @@ from checker.consistency.s3.calls import Body, Call, Entry, Piece, Reply, Reques
 from checker.consistency.s3.findings import Findings
 from checker.consistency.s3.judge import judge_calls
 from checker.consistency.s3.keys import ABSENT, Found, Step
-from checker.consistency.s3.order import contradiction, has_order
+from checker.consistency.s3.order import STATES_MAX, contradiction, has_order
 from checker.consistency.s3.promises import PROMISES
 from checker.consistency.s3.replay import SPEC, replay
 
@@ -167,6 +167,13 @@ def by_brute_force(left: Sequence[Step], value: str = ABSENT) -> bool:
         if any(by_brute_force(rest, after) for after in (values | {value} if step.is_optional else values)):
             return True
     return not left
+
+
+def test_a_stale_read_is_reported_before_any_long_search(monkeypatch: pytest.MonkeyPatch) -> None:
+    budgets: list[int] = []
+    monkeypatch.setattr("checker.consistency.s3.freshness.has_order", lambda _, states_max: budgets.append(states_max))
+    anomalies = find_model("s3").check([as_operation(each) for each in (put(1, 2, "a"), get(3, 4, ""))])
+    assert next(iter(anomalies)).name == "read-after-write" and max(budgets) < STATES_MAX
 
 
 @settings(max_examples=400, deadline=None)

@@ -151,6 +151,7 @@ class Run:
     def certificate(self) -> Certificate:
         """The verdict on all that was recorded."""
         session, target = self.session, self.session.target
+        tool = self._settings.tool
         promises = findings_of(self._findings, self._replayed, target)
         return Certificate(
             endpoint=Identity(target.urls, session.bucket, target.region, tuple(sorted(session.servers))),
@@ -163,7 +164,7 @@ class Run:
             faults=tuple(fault.name for fault in self.faults),
             promises=promises,
             profiles=profiles_of(promises),
-            replay=summarize_replay(self._replayed, self._findings) if self._settings.tool else None,
+            replay=summarize_replay(self._replayed, self._findings, tool.release) if tool else None,
             left_behind=tuple(self._left),
             run=str(self._places.root),
         )

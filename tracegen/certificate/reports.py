@@ -83,6 +83,7 @@ def _summary(certificate: Certificate) -> Iterator[str]:
     if replay := certificate.replay:
         counts = f"{replay.accepted:,} accepted, {replay.refused:,} refused, {replay.skipped:,} skipped"
         yield f"Histories that TLC replayed against S3.tla: {counts}."
+        yield from (f"{line}." for line in replay.tlc.lines())
         if replay.unexplained:
             yield f"Of those refused, {len(replay.unexplained)} break no promise, such as {replay.unexplained[0]}."
     if left := certificate.left_behind:

@@ -10,6 +10,7 @@ from checker.consistency.s3.calls import Call
 from checker.consistency.s3.findings import Findings, PromiseVerdict
 from checker.consistency.s3.promises import PROMISES
 from checker.consistency.s3.replay import Replayed
+from checker.scope import Release
 from checker.terminal import printable
 from tracegen.certificate.curl import curl_line, describe_reply, describe_request
 from tracegen.certificate.profiles import DURABILITY, PROFILES
@@ -75,6 +76,7 @@ class Replay(msgspec.Struct, frozen=True):
     refused: int
     skipped: int
     unexplained: tuple[str, ...]
+    tlc: Release
 
 
 class Certificate(msgspec.Struct, frozen=True, kw_only=True):
@@ -144,8 +146,8 @@ def profiles_of(promises: Mapping[str, Finding]) -> dict[str, Fit]:
     return fits
 
 
-def summarize_replay(replayed: Mapping[str, Replayed], findings: Findings) -> Replay:
+def summarize_replay(replayed: Mapping[str, Replayed], findings: Findings, tlc: Release) -> Replay:
     """Compare TLC's verdicts with the findings."""
     counts = Counter(replayed.values())
     unexplained = {folder for folder, verdict in replayed.items() if verdict == "refused"} - findings.broken_folders
-    return Replay(counts["accepted"], counts["refused"], counts["skipped"], tuple(sorted(unexplained)))
+    return Replay(counts["accepted"], counts["refused"], counts["skipped"], tuple(sorted(unexplained)), tlc)

@@ -17,6 +17,7 @@ from checker.consistency import (
     History,
     Model,
     Operation,
+    deadline,
     encode_line,
     find_model,
     judge,
@@ -141,8 +142,25 @@ def test_the_deadline_ends_one_long_step() -> None:
     assert verdict.status == "undecided" and "the deadline passed" in verdict.reasons[0]
 
 
+def test_a_hard_task_yields_to_the_others_and_continues_without_duplicates(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def hard() -> Iterator[str]:
+        yield "begun"
+        if not (tmp_path / "easy").exists():
+            sum(range(10**15))
+        yield "ended"
+
+    def easy() -> Iterator[str]:
+        (tmp_path / "easy").touch()
+        yield "easy"
+
+    monkeypatch.setattr(deadline, "FIRST_ROUND", 0.01)
+    assert sorted(deadline.within(60, [hard, easy])) == ["begun", "easy", "ended"]
+
+
 @pytest.mark.parametrize(("key", "reason"), [("dies", "process died"), ("raises", "KeyError('oops') at ")])
 def test_a_check_that_ends_early_keeps_its_partial_answers(key: str, reason: str) -> None:
-    verdict = judge(Unruly(), of_keys("fine", "wrong", key), deadline_s=600)
+    verdict = judge(Unruly(), of_keys("fine", key, "wrong"), deadline_s=600)
     assert verdict.keys == {"fine": "accepted", "wrong": "refused", key: "undecided"}
     assert verdict.status == "refused" and reason in verdict.reasons[0]

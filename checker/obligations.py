@@ -1,0 +1,98 @@
+"""Decides what a replay checks besides the actions that events are mapped to: Init, Next, invariants and properties."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Final
+
+from checker import temporal, tlc_config
+from checker.errors import CannotCheck
+from checker.manifest import Manifest
+from checker.mapping import Spec, listed
+from checker.scope import Checks
+from checker.tla_formula import one_line
+from checker.tla_source import Source
+
+_ACTIONS: Final = "the action of each event"
+_NOT_FOUND: Final = "none found; see spec.specification"
+_REPLACED: Final = "replaced in spec.constants"
+_NEEDS_MODEL: Final = "needs `checker model`"
+
+
+@dataclass(frozen=True, slots=True)
+class Obligations:
+    """What a generated trace module has to check, and the same for the verdict.
+
+    `properties` has the name of each for the configuration, and its conjuncts if it has yet to be defined.
+    """
+
+    init: tuple[str, ...]
+    next: str | None
+    properties: dict[str, list[str]]
+    checks: Checks
+
+
+def of_mapping(manifest: Manifest, spec: Spec, source: Source) -> Obligations:
+    """The obligations of a manifest with [spec]. Raises CannotCheck if it names a formula that does not exist."""
+    init, step = temporal.init_and_next(source, spec.specification)
+    if spec.specification != "Spec" and not temporal.split(source, spec.specification):
+        raise CannotCheck(
+            f"{manifest.path}: spec.specification is {spec.specification!r}; give a formula like Init /\\ [][Next]_vars"
+        )
+    first = listed(spec.init) or tuple(init) or ("Init",)
+    step = step if spec.check_next else None
+    checked, not_checked = [_ACTIONS], {}
+    if any(manifest.kinds[kind].transition.snapshot for kind in spec.initial):
+        not_checked["Init"] = "a snapshot gives the initial state"
+    elif _normalized(init) & spec.constants.keys():
+        not_checked["Init"] = _REPLACED
+    elif init and _normalized(init) <= _normalized(first):
+        checked += sorted(_normalized(init))
+    else:
+        not_checked["Init"] = "spec.init replaces it" if init else _NOT_FOUND
+    if step is None:
+        not_checked["Next"] = _NOT_FOUND if spec.check_next else "spec.check_next is false"
+    elif one_line(step) in spec.constants:
+        not_checked["Next"] = _REPLACED
+    else:
+        checked.append(one_line(step))
+    has_init_and_next = not not_checked
+    checked += spec.invariants
+    properties: dict[str, list[str]] = {}
+    for name in spec.properties:
+        if name not in source.definitions:
+            raise CannotCheck(f"{manifest.path}: spec.properties: {spec.module} has no definition of {name!r}")
+        safety = [part.text for part in temporal.parts(source, name) if part.kind != "liveness"]
+        if temporal.is_safety(source, name):
+            properties[name] = []
+            checked.append(name)
+        elif safety:
+            properties[f"TraceSafetyOf_{name}"] = safety
+            checked.append(f"the safety part of {name}")
+            not_checked[f"the liveness part of {name}"] = _NEEDS_MODEL
+        else:
+            not_checked[name] = _NEEDS_MODEL
+    not_checked["deadlock"] = _NEEDS_MODEL
+    for name in spec.constants:
+        if name not in source.constants:
+            not_checked[f"the definition of {name}"] = _REPLACED
+    return Obligations(first, step, properties, Checks(manifest.name, tuple(checked), not_checked, has_init_and_next))
+
+
+def of_trace_module(manifest: Manifest, source: Source, config: str) -> Checks:
+    """What a trace module that was written by hand checks. Init and Next count only as parts of a PROPERTY."""
+    properties = tlc_config.names(config, "PROPERTY")
+    safety = [name for name in properties if temporal.is_safety(source, name)]
+    init, step = temporal.init_and_next(source)
+    found = _normalized(part.text for name in safety for part in temporal.parts(source, name))
+    implied = {
+        "Init": bool(init) and _normalized(init) <= found,
+        "Next": step is not None and any(text.startswith(f"[][{one_line(step)}]_") for text in found),
+    }
+    checked = (_ACTIONS, *filter(implied.get, implied), *tlc_config.names(config, "INVARIANT"), *safety)
+    not_checked = {name: f"{manifest.trace_config.name} has no PROPERTY Spec" for name in implied if not implied[name]}
+    not_checked |= {name: _NEEDS_MODEL for name in (*properties, "deadlock") if name not in safety}
+    return Checks(manifest.name, checked, not_checked, all(implied.values()))
+
+
+def _normalized(formulas: Iterable[str]) -> set[str]:
+    return set(map(one_line, formulas))

@@ -1,0 +1,93 @@
+"""The scope of a verdict: which TLC gave it, what was checked, and what was not. All reports show the same lines."""
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import msgspec
+
+LISTED_MAX: Final = 20  # names in one line; the JSON has all
+
+
+class Defect(msgspec.Struct, frozen=True):
+    """A known defect of TLC, by its issue in tlaplus/tlaplus. Without `neutralised_by`, it can falsify a verdict."""
+
+    issue: int
+    effect: str
+    remedy: str
+    neutralised_by: str = ""
+
+
+class Release(msgspec.Struct, frozen=True):
+    """A version of TLC, as it prints it, and the known defects that it has."""
+
+    version: str
+    defects: tuple[Defect, ...] = ()
+
+    def lines(self) -> Iterator[str]:
+        """The version, and a warning for each defect that is not neutralised."""
+        harmless = ", ".join(f"#{each.issue} ({each.neutralised_by})" for each in self.defects if each.neutralised_by)
+        yield f"TLC {self.version}" + (f"; known defects neutralised: {harmless}" if harmless else "")
+        for each in self.defects:
+            if not each.neutralised_by:
+                yield f"WARNING: in this TLC, {each.effect} (tlaplus issue {each.issue}); {each.remedy}, with --tlc-jar"
+
+
+class Unconstrained(msgspec.Struct, frozen=True):
+    """What a replay does not vouch for. A field is `Kind.field`, or `*.field` if that holds for all kinds that have it.
+
+    `unread_fields` are logged, but no formula or rule on causes reads them. `ineffective_fields` may be read, but the
+    trace was still accepted with each of a few other values. `untested_fields` could not be tried in that way.
+    `variables` are not compared with a logged field, so at most the guards of actions test them.
+    """
+
+    unread_fields: tuple[str, ...] = ()
+    ineffective_fields: tuple[str, ...] = ()
+    untested_fields: tuple[str, ...] = ()
+    variables: tuple[str, ...] = ()
+
+
+class Checks(msgspec.Struct, frozen=True):
+    """What TLC was given to check of one spec or model, and for each thing that it was not, the reason."""
+
+    name: str
+    checked: tuple[str, ...]
+    not_checked: dict[str, str]
+    has_init_and_next: bool
+    unconstrained: Unconstrained = Unconstrained()
+
+    def lines(self) -> Iterator[str]:
+        """One line for each list that is not empty."""
+        by_reason: dict[str, list[str]] = {}
+        for name, reason in self.not_checked.items():
+            by_reason.setdefault(reason, []).append(name)
+        lists = {
+            "checked": _listed(self.checked),
+            "not checked": "; ".join(f"{', '.join(names)} ({reason})" for reason, names in by_reason.items()),
+            "unconstrained fields, not read by the replay": _listed(self.unconstrained.unread_fields),
+            "unconstrained fields, accepted with other values": _listed(self.unconstrained.ineffective_fields),
+            "fields not tried with other values": _listed(self.unconstrained.untested_fields),
+            "variables not compared with any field": _listed(self.unconstrained.variables),
+        }
+        return (f"{self.name}: {title}: {text}" for title, text in lists.items() if text)
+
+
+class Scope(msgspec.Struct, frozen=True):
+    """`tlc` has several releases only if the workers of a cluster differ."""
+
+    tlc: list[Release] = []
+    specs: list[Checks] = []
+
+    def lines(self) -> list[str]:
+        """The scope as text."""
+        parts: list[Release | Checks] = [*self.tlc, *self.specs]
+        return [line for part in parts for line in part.lines()]
+
+    def claim(self, spec: str) -> str:
+        """What it means that a run was accepted."""
+        if self.specs and all(each.has_init_and_next for each in self.specs):
+            return f"what happened is a behaviour of {spec}"
+        return f"each event is allowed by its action in {spec}"
+
+
+def _listed(names: Sequence[str]) -> str:
+    return ", ".join(names[:LISTED_MAX]) + (f" and {len(names) - LISTED_MAX} more" if len(names) > LISTED_MAX else "")
