@@ -23,5 +23,5 @@ def test_java_takes_tlc_from_the_archive() -> None:
 def test_an_archive_that_cannot_be_made_is_not_used_and_leaves_nothing_behind(tmp_path: Path) -> None:
     jar = tmp_path / "empty.jar"
     jar.touch()
-    assert class_archive.java_options(tlc.locate().java, jar) == ()
+    assert class_archive.java_options(tlc.locate().java, (jar,)) == ()
     assert list((tmp_path / "__pycache__").iterdir()) == []
