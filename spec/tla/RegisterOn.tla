@@ -104,7 +104,7 @@ OnNext ==
               \/ \E counted \in Enough(ReadQuorum) : HPropose(c, counted, change, None)
        \/ \E c \in OnNode, b \in DOMAIN proposed : \E counted \in Enough(group.writeQuorum) :
               HAcknowledge(c, b, counted)
-       \/ \E r \in group.replicas, c \in OnNode : HPromise(r, used[c])
+       \/ \E r \in group.replicas, c \in OnNode : used[c] # None /\ HPromise(r, used[c])
        \/ \E r \in group.replicas, b \in DOMAIN proposed : HAccept(r, b) \/ HAdopt(r, b)
        \/ \E n \in group.replicas : HRestart(n)
        \/ \E q \in ReadId : HReadBegins(q) \/ \E r \in group.replicas : HReport(r, q)
