@@ -38,3 +38,12 @@ class ClientRequest(msgspec.Struct):
 
 
 CLIENT_REQUEST: Final[ContextVar[ClientRequest | None]] = ContextVar("client_request", default=None)
+
+
+class Arrival(msgspec.Struct):
+    """When the head of the current request arrived. 0 once it is answered: tasks that it started may outlive it."""
+
+    at_ms: int
+
+
+ARRIVAL: Final[ContextVar[Arrival | None]] = ContextVar("arrival", default=None)

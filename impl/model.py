@@ -126,6 +126,7 @@ class Applied(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     `version` is the version that it made, removed or amended, and `marker` is whether that is a delete marker.
     `content_type_crc32` covers the content type of a put; it is 0 in records of older servers.
+    `at_ms` is the time of the write, or that of the previous one if its clock was ahead: it never decreases.
     """
 
     write_id: str
@@ -136,6 +137,19 @@ class Applied(msgspec.Struct, frozen=True, array_like=True, gc=False):
     version: int = NULL_VERSION
     marker: bool = False
     content_type_crc32: int = 0
+    at_ms: int = 0
+
+
+class WriteIds(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """Fingerprints of the ids that clients gave to a path's last writes, oldest first (impl/protocol/write_ids.py).
+
+    `count` is the number of all such writes. No id is missing that was recent after `complete_since_ms`.
+    """
+
+    fingerprints: bytes = b""
+    count: int = 0
+    checkpoint_ms: int = 0
+    complete_since_ms: int = 0
 
 
 class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -180,6 +194,7 @@ class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
     marker: bool = False
     older: tuple[Version, ...] = ()
     is_imported: bool = False
+    write_ids: WriteIds | None = None
 
     @property
     def current(self) -> Version | None:
@@ -234,11 +249,15 @@ class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 def head_of(
-    generation: int, versions: tuple[Version, ...], recent: tuple[Applied, ...], tombstone_at_ms: int = 0
+    generation: int,
+    versions: tuple[Version, ...],
+    recent: tuple[Applied, ...],
+    tombstone_at_ms: int = 0,
+    write_ids: WriteIds | None = None,
 ) -> Head:
     """The head with these versions, the last of them current; a tombstone if there are none."""
     if not versions:
-        return Head(generation, True, None, 0, "", tombstone_at_ms, None, (), recent)
+        return Head(generation, True, None, 0, "", tombstone_at_ms, None, (), recent, write_ids=write_ids)
     *older, current = versions
     return Head(
         generation,
@@ -255,6 +274,7 @@ def head_of(
         current.marker,
         tuple(older),
         current.is_imported,
+        write_ids,
     )
 
 

@@ -184,4 +184,13 @@ class _Writer:
 
 
 def _record(write_id: str, made: Written) -> Applied:
-    return Applied(write_id, made.generation, made.etag, made.size_bytes, made.deleted, made.version, made.marker)
+    return Applied(
+        write_id,
+        made.generation,
+        made.etag,
+        made.size_bytes,
+        made.deleted,
+        made.version,
+        made.marker,
+        at_ms=made.applied_at_ms,
+    )

@@ -18,6 +18,7 @@ from impl.logtier.tier import Tier
 from impl.model import RECENT_WRITES_MAX, SYSTEM_START, Applied, Head, PartRef, Stored, present, vacant
 from impl.protocol.change import NO_CONDITION, Change, Result, apply
 from impl.protocol.retention import NO_LOCK, lock_of
+from impl.protocol.write_ids import check_attempt
 from impl.storage.log.engine import Row
 
 RESTORE_PAGE: Final = 64
@@ -53,6 +54,8 @@ class Objects:
 
         def decide(row: Row | None) -> tuple[bytes | None, Result]:
             result = apply(change, found := heads.head_in(row))
+            now_ms = self.tier.around.clock.now_ms()
+            check_attempt(change.attempt, self._raised(found), now_ms, self.tier.settings.retention_s)
             if result.outcome == "applied" and (raised := self._raised(found)) is not found:
                 result = apply(replace(change, condition=NO_CONDITION), raised)
             return heads.encode(result.head) if result.head and result.outcome == "applied" else None, result
@@ -165,6 +168,8 @@ class Objects:
             head = old or Head(0, True, None, 0, "", now_ms, None, (), ())
             generation = 1 + (found.generation if found else 0)
             applied = Applied(write_id, generation, head.etag, head.size_bytes, head.deleted, head.version, head.marker)
+            applied = replace(applied, at_ms=max(now_ms, found.recent[-1].at_ms if found and found.recent else 0))
+            head = replace(head, write_ids=found.write_ids if found else None)
             recent = (*(found.recent if found else ()), applied)[-RECENT_WRITES_MAX:]
             return heads.encode(replace(head, generation=generation, recent=recent)), outcome
 

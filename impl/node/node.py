@@ -6,6 +6,7 @@ from typing import Final
 
 import msgspec
 
+from impl.client import ARRIVAL
 from impl.doors import Clock, Random
 from impl.errors import InvalidArgument, NeverWritten, Overloaded
 from impl.model import (
@@ -35,6 +36,7 @@ from impl.protocol.events import Outcome
 from impl.protocol.membership import Membership
 from impl.protocol.read_leases import LEASED
 from impl.protocol.retention import NO_LOCK, Clearance, QuorumTime
+from impl.protocol.write_ids import Attempt
 from impl.trace import Tracer
 
 LIST_LIMIT_MAX = 1001
@@ -49,6 +51,7 @@ class Written(msgspec.Struct, frozen=True):
     `version` is the one that was created, removed or amended, and `marker` says whether that is a delete marker. If
     `is_id_taken`, another write already used the write id: all fields describe that write, and nothing was done.
     `updated_at_ms` is that of the path's head now, which for a retry may be a later write's.
+    `applied_at_ms` is the write's own `Applied.at_ms`.
     """
 
     outcome: Outcome
@@ -62,6 +65,7 @@ class Written(msgspec.Struct, frozen=True):
     marker: bool
     is_id_taken: bool = False
     updated_at_ms: int = 0
+    applied_at_ms: int = 0
 
 
 @dataclass(frozen=True)
@@ -228,6 +232,7 @@ class Node:
         change = Change(
             operation="put",
             write_id=write_id or self._random.token(),
+            attempt=_attempt(write_id, stored.etag),
             condition=condition,
             etag=stored.etag,
             size_bytes=stored.size_bytes,
@@ -256,6 +261,7 @@ class Node:
         change = Change(
             operation="delete",
             write_id=write_id or self._random.token(),
+            attempt=_attempt(write_id),
             condition=condition,
             updated_at_ms=self._clock.now_ms(),
             version=version,
@@ -271,6 +277,7 @@ class Node:
             operation="mark",
             attributes=attributes,
             write_id=write_id or self._random.token(),
+            attempt=_attempt(write_id),
             condition=condition,
             updated_at_ms=self._clock.now_ms(),
             versioned=versioned,
@@ -293,6 +300,7 @@ class Node:
         change = Change(
             operation="amend",
             write_id=write_id or self._random.token(),
+            attempt=_attempt(write_id),
             condition=condition,
             updated_at_ms=self._clock.now_ms(),
             version=version,
@@ -460,6 +468,7 @@ class Node:
             marker=reported.marker if reported else False,
             is_id_taken=self._is_id_taken(change, result),
             updated_at_ms=head.updated_at_ms if head else 0,
+            applied_at_ms=applied.at_ms if applied else 0,
         )
 
     def _is_id_taken(self, change: Change, result: Result) -> bool:
@@ -483,6 +492,12 @@ class _Pieces:
             if piece:
                 return bytes(piece)
         return b""
+
+
+def _attempt(write_id: str | None, etag: str = "") -> Attempt | None:
+    """The current request as an attempt of a write; None for a write that no client can repeat."""
+    arrival = ARRIVAL.get()
+    return Attempt(write_id, arrival.at_ms, etag) if write_id and arrival and arrival.at_ms else None
 
 
 def _check_limit(limit: int) -> None:

@@ -22,6 +22,7 @@ from impl.model import (
 )
 from impl.protocol.events import ConditionKind, Operation, Outcome
 from impl.protocol.retention import NO_CLEARANCE, NO_LOCK, Clearance, Lock, lock_of, may_relock, may_remove
+from impl.protocol.write_ids import Attempt, remember
 
 
 class Condition(msgspec.Struct, frozen=True):
@@ -47,7 +48,7 @@ class Change(msgspec.Struct, frozen=True):
     A delete removes `version`; an amend replaces its `attributes`. A put that `is_imported` has neither body nor parts:
     its body has been in the archive since before this cluster existed. One that `is_rewrite` stores the null version
     again as it is, and so removes nothing. A read with `parts` puts them in the place of those with the same bytes: it
-    changes how a body is coded, and nothing that a client can see.
+    changes how a body is coded, and nothing that a client can see. `attempt` is set if a client may repeat the write.
     """
 
     operation: Operation
@@ -65,6 +66,7 @@ class Change(msgspec.Struct, frozen=True):
     is_imported: bool = False
     is_rewrite: bool = False
     clearance: Clearance = NO_CLEARANCE
+    attempt: Attempt | None = None
 
     @property
     def makes(self) -> bool:
@@ -254,10 +256,14 @@ def _written(change: Change, found: Head | None) -> Head:
         version=change.version if about is None else about.id,
         marker=about is not None and about.marker,
         content_type_crc32=crc32(change.content_type.encode()) if change.operation == "put" else 0,
+        at_ms=max(change.updated_at_ms, found.recent[-1].at_ms if found and found.recent else 0),
     )
     recent = (*(found.recent if found else ()), applied)[-RECENT_WRITES_MAX:]
     versions = _versions_after(change, found.versions if found else (), about)
-    return head_of(generation, versions, recent, change.updated_at_ms)
+    write_ids = found.write_ids if found else None
+    if change.attempt is not None:
+        write_ids = remember(write_ids, change.attempt, applied.at_ms)
+    return head_of(generation, versions, recent, change.updated_at_ms, write_ids)
 
 
 def _made(change: Change, generation: int) -> Version:

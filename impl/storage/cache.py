@@ -56,6 +56,7 @@ def _size_bytes(path: str, register: Register) -> int:
     head = register.head
     if head is not None:
         size_bytes += RECENT_BYTES * len(head.recent) + _content_bytes(head)
+        size_bytes += len(head.write_ids.fingerprints) if head.write_ids else 0
         for version in head.older:
             size_bytes += VERSION_BYTES + _content_bytes(version)
     return size_bytes

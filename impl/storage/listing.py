@@ -79,4 +79,5 @@ def without_body(head: Head) -> Head:
         head.marker,
         head.older,
         head.is_imported,
+        head.write_ids,
     )

@@ -163,8 +163,10 @@ def test_operations_on_versions_are_recorded_as_the_api_reports_them(tmp_path: P
     ]
 
 
-@pytest.mark.parametrize(("between", "generation"), [(17, 1), (25, 22)])
-def test_a_late_retry_is_the_write_that_it_was_or_one_more(between: int, generation: int, tmp_path: Path) -> None:
+@pytest.mark.parametrize(("between", "generation"), [(17, 1), (25, None)])
+def test_a_late_retry_is_the_write_that_it_was_or_of_unknown_outcome(
+    between: int, generation: int | None, tmp_path: Path
+) -> None:
     """Every fifth put of b is refused, as it reuses the id of another one."""
     put = '{{ at_s = {}, client = "{}", node = "n1", kind = "put", key = "k", size_bytes = 10 }},'
     puts = [put.format(0.1, "a"), *(put.format(0.2 + number / 50, "b") for number in range(between))]

@@ -37,6 +37,7 @@ class Call:
         self.relay = relay
         self.client = Client(network_of(relay.source_ip))
         self.request_id = edge.next_request_id()
+        self.received_ms = edge.clock.now_ms()
         self.metadata: dict[str, str] = {}
         for name, value in context.invocation_metadata():
             if isinstance(value, str):

@@ -125,6 +125,7 @@ class Gateway:
         request = Request(wanted.method, path, query, encoded, call.request_id)
         request.body, request.source_ip, request.is_tls = wanted.body, call.relay.source_ip, call.relay.is_tls
         request.version, request.tls_version = "2", call.relay.tls_version
+        request.received_ms = call.received_ms
         if self._edge.proxies is not None:
             self._edge.proxies.resolve(request)
         if request.refusal is not None:

@@ -16,7 +16,7 @@ from impl.access.denials import Denied
 from impl.access.policy_conditions import Connection, Context, RequestProperties, Signature
 from impl.api.http.body import BodyStream
 from impl.api.node_face import Written
-from impl.client import CLIENT_REQUEST, ClientRequest, is_account
+from impl.client import ARRIVAL, CLIENT_REQUEST, Arrival, ClientRequest, is_account
 from impl.errors import AmberioError, InternalError, MethodNotAllowed, TooLarge
 from impl.host.printable import printable, printable_json
 from impl.request_scope import reserve
@@ -73,6 +73,7 @@ class Request:
         "operation",
         "path",
         "query",
+        "received_ms",
         "refusal",
         "request_id",
         "resource",
@@ -89,6 +90,8 @@ class Request:
         self.query = query
         self.headers = headers
         self.request_id = request_id
+        self.received_ms = 0
+        """When its head arrived, which may be long before its body."""
         self.version = "1.1"
         self.keep_alive = True
         self.body: bytes | BodyStream = b""
@@ -227,6 +230,7 @@ def error_answer(error: AmberioError, request_id: str, headers: HeaderPairs = ()
 
 async def answer_to(request: Request, operation: Operation) -> Answer:
     """The answer to a request; never raises. An unexpected error is logged and answered with a 500."""
+    ARRIVAL.set(arrival := Arrival(request.received_ms))
     named = None
     if client_id := request.headers.get(CLIENT_REQUEST_ID):
         CLIENT_REQUEST.set(named := ClientRequest(client_id[:CLIENT_REQUEST_ID_BYTES_MAX].decode(errors="replace")))
@@ -238,6 +242,7 @@ async def answer_to(request: Request, operation: Operation) -> Answer:
         log.exception("request failed", operation=operation.name, path=request.path, request_id=request.request_id)
         return error_answer(InternalError("an unexpected error; the log has its trace"), request.request_id)
     finally:
+        arrival.at_ms = 0
         if named is not None:
             named.is_answered = True
 

@@ -212,6 +212,7 @@ class RequestReader:
             target = self._origin_form(target)
         path, _, query = target.partition("#")[0].partition("?")
         request = Request(parser.get_method().decode(), path, query, self._headers, self._edge.next_request_id())
+        request.received_ms = self._edge.clock.now_ms()
         request.version = parser.get_http_version()
         request.keep_alive = parser.should_keep_alive()
         self._check(request)

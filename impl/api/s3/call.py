@@ -27,6 +27,7 @@ from impl.api.s3.wire.names import Target
 from impl.api.s3.wire.shapes import Owner
 from impl.errors import AmberioError, OutcomeUnknown
 from impl.protocol.change import Condition
+from impl.protocol.write_ids import DERIVED_START
 from impl.rules.replication import Stamp
 
 XML_TYPE: Final = ("Content-Type", "application/xml")
@@ -139,7 +140,7 @@ class Call(msgspec.Struct, frozen=True):
 
 def write_id_of(*covered: object) -> str:
     """A write id that is equal only if all of `covered` are, which may be anything that msgspec encodes."""
-    return f"s3 {hashlib.blake2b(msgspec.msgpack.encode(covered), digest_size=16).hexdigest()}"
+    return f"{DERIVED_START}{hashlib.blake2b(msgspec.msgpack.encode(covered), digest_size=16).hexdigest()}"
 
 
 @contextmanager

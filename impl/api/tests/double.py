@@ -46,6 +46,7 @@ class Written(msgspec.Struct, frozen=True):
     marker: bool = False
     is_id_taken: bool = False
     updated_at_ms: int = 0
+    applied_at_ms: int = 0
 
 
 class Listing(msgspec.Struct, frozen=True):

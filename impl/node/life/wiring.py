@@ -85,7 +85,10 @@ def gather(settings: Settings, topology: Topology, opened: Opened, doors: Doors)
     return Common(
         settings=settings,
         topology=topology,
-        timing=Timing(request_s=settings.limits.request_s),
+        timing=Timing(
+            request_s=settings.limits.request_s,
+            attempt_life_s=max(settings.healing.tombstone_grace_s, settings.limits.request_s),
+        ),
         doors=doors,
         store=opened.store,
         parts=PartStore(places, opened.bodies, has_room),

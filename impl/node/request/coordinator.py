@@ -40,6 +40,7 @@ from impl.protocol.proposer import (
     window_has_passed,
 )
 from impl.protocol.rejoining import enough_others, is_sole_receiver, on_recover, on_rejoin
+from impl.protocol.write_ids import check_attempt
 from impl.storage.face import Registers
 from impl.trace import Tracer
 
@@ -295,6 +296,7 @@ class Coordinator:
         sent_at, outcome = operation.sent_at_generation, proposal.result.outcome
         if sent_at is not None and outcome != "replayed" and window_has_passed(sent_at, proposal.found):
             raise _failed(operation)
+        check_attempt(operation.change.attempt, proposal.found, self._clock.now_ms(), self._timing.attempt_life_s)
         event = self._trace_proposal(operation, proposal) if self._tracer.enabled else ""
         tally = Tally(operation.group, ballot, operation.group.write_quorum, "accept")
         if operation.group.sides:

@@ -8,6 +8,7 @@ from urllib.parse import quote
 
 import msgspec
 
+from impl.model import RECENT_WRITES_MAX
 from impl.rules.replication import STAMP_HEADER
 from tracegen.backend.sim.incidents.site import Incident, Site, expect, versioning
 from tracegen.backend.sim.incidents.version import ENCRYPTION, LONG_AGO, begin_upload, texts
@@ -44,6 +45,27 @@ async def retry_comes_late(site: Site) -> None:
             await site.put(path, size_bytes=9)
             await send()
             await site.read(path)
+
+
+async def attempt_is_overtaken(site: Site) -> None:
+    """An attempt that arrives after its retry has left the path's recent writes is not applied again."""
+    await site.create("bucket")
+    await site.put(path := "bucket/a", source := "bucket/source", size_bytes=9)
+    attempts = (
+        ("DELETE", path, b"", {WRITE_ID: "1"}),
+        ("PUT", path, b"native", {WRITE_ID: "2", "if-none-match": "*"}),
+        ("PUT", f"/{path}", b"s3", {"amz-sdk-invocation-id": "3"}),
+        ("DELETE", f"/{path}", b"", {"amz-sdk-invocation-id": "4"}),
+        ("PUT", f"/{path}", b"", {"amz-sdk-invocation-id": "5", "x-amz-copy-source": f"/{source}"}),
+        ("PUT", f"/{path}?tagging", xml(Tagging=xml(TagSet="")).encode(), {"amz-sdk-invocation-id": "6"}),
+    )
+    for method, target, body, headers in attempts:
+        await site.must((200, 201, 204), method, target, body, **headers)
+    await site.put(source, *[path] * RECENT_WRITES_MAX, size_bytes=9)
+    for method, target, body, headers in attempts:
+        late = await site.ask(method, target, body, **headers)
+        expect(f"the outcome of a late {method} {target}", header(late, "x-amberio-outcome"), "unknown")
+    await site.read(path)
 
 
 async def invocation_id_is_reused(site: Site) -> None:
@@ -138,6 +160,7 @@ async def replica_is_forged(site: Site) -> None:
 SHAPE: Final = ClusterShape(slots=4, disks_per_node=2)
 INCIDENTS: Final = {
     "retry-comes-late": Incident(retry_comes_late, SHAPE),
+    "attempt-is-overtaken": Incident(attempt_is_overtaken, SHAPE),
     "invocation-id-is-reused": Incident(invocation_id_is_reused, SHAPE),
     "copy-has-conditions": Incident(copy_has_conditions, SHAPE),
     "limits-are-reached": Incident(limits_are_reached, SHAPE),
