@@ -207,6 +207,7 @@ class Channel:
             endpoint.lives.own,
             nonce,
             endpoint.epoch,
+            own.settings,
         )
         dialled = Dialled(Dialling(endpoint.secret, hello), self._address[0])
         try:

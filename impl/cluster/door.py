@@ -127,7 +127,9 @@ class Door:
             link.send(Kind.PONG, request_id, self._endpoint.liveness.pulse())
         elif kind is Kind.ASK_LIFE:
             node = wire.decode_ask_life(payload).node
-            life = wire.Life(self._lives.of(node), dict(self._endpoint.liveness.marks_of(node)))
+            life = wire.Life(
+                self._lives.of(node), dict(self._endpoint.liveness.marks_of(node)), not self._is_uninitialised
+            )
             link.send(Kind.LIFE, request_id, wire.encode(life))
         else:
             raise wire.BadFrame(f"a {kind.name} of an uninitialised node")

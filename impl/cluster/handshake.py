@@ -29,12 +29,14 @@ PROTOCOL: Final = "amberio-rpc/5"
 HELLO: Final = b"x-amberio-hello"
 PROOF: Final = b"x-amberio-proof"
 REFUSAL: Final = b"x-amberio-refusal"
+DETAIL: Final = b"x-amberio-refusal-detail"
+DETAIL_MAX: Final = 4000
 NONCE_CHARS: Final = 32
 TEXT_MAX: Final = 400
 LIFE_MAX: Final = 2**32
 """More than any node needs; beyond 2**43, incarnations would run out of numbers (impl/storage/lives.py)."""
 
-Reason = Literal["version", "secret", "cluster", "name", "address", "life", "starting", "silence", "forged"]
+Reason = Literal["version", "secret", "cluster", "name", "address", "settings", "life", "starting", "silence", "forged"]
 """Why a link is refused or ended; the label of amberio_link_refusals_total."""
 REASONS: Final[tuple[Reason, ...]] = (
     "version",
@@ -42,6 +44,7 @@ REASONS: Final[tuple[Reason, ...]] = (
     "cluster",
     "name",
     "address",
+    "settings",
     "life",
     "starting",
     "silence",
@@ -50,19 +53,24 @@ REASONS: Final[tuple[Reason, ...]] = (
 
 
 class LinkRefused(Unauthorised):
-    """A refused link: `reason` is for programs, the text for the operator of either node."""
+    """A refused link: `reason` is for programs, the text for the operator of either node.
 
-    def __init__(self, reason: Reason, text: str) -> None:
+    Health checks show the text to any client; `detail` is only logged.
+    """
+
+    def __init__(self, reason: Reason, text: str, detail: str = "") -> None:
         super().__init__(text)
         self.reason: Reason = reason
+        self.detail = detail
 
 
 class NodeIdentity(msgspec.Struct, frozen=True):
-    """How a node identifies itself when it dials, and when it is dialled."""
+    """How a node identifies itself when it dials, and when it is dialled. `settings`: see impl/config/agreed.py."""
 
     node_id: str
     incarnation: int
     cluster_id: str
+    settings: dict[str, str] = {}
 
 
 class Hello(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -76,6 +84,7 @@ class Hello(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaul
     life: int
     nonce: str
     epoch: int = 0
+    settings: dict[str, str] = {}
 
 
 class Seals(msgspec.Struct, frozen=True):
@@ -159,8 +168,17 @@ def greet(
 
 def refusal(refused: LinkRefused) -> bytes:
     """The HTTP response that gives the dialler the reason. It is not authenticated, so it is for logs only."""
-    text = f"{refused.reason}: {refused}".encode("ascii", "replace").replace(b"\r", b" ").replace(b"\n", b" ")
-    return b"HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Length: 0\r\n%b: %b\r\n\r\n" % (REFUSAL, text)
+    stated = {REFUSAL: f"{refused.reason}: {refused}", DETAIL: refused.detail[:DETAIL_MAX]}
+    lines = (
+        f"{name.decode()}: {_printable(text.encode('ascii', 'replace'))}\r\n" for name, text in stated.items() if text
+    )
+    return f"HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Length: 0\r\n{''.join(lines)}\r\n".encode()
+
+
+def differences(ours: Mapping[str, str], here: str, theirs: Mapping[str, str], there: str) -> dict[str, str]:
+    """A description of each agreed setting that differs, by key. `here` and `there` say where the values are from."""
+    keys = sorted(key for key in ours.keys() | theirs.keys() if ours.get(key) != theirs.get(key))
+    return {key: f"{key} is {ours.get(key, 'unknown')} {here} but {theirs.get(key, 'unknown')} {there}" for key in keys}
 
 
 def overheard(secret: Secret, request: bytes, answer: bytes) -> tuple[Seal, Seal]:
@@ -184,6 +202,9 @@ def _check(hello: Hello, own: NodeIdentity, members: Collection[str]) -> None:
     if hello.sender == node_id or hello.sender not in members:
         named = ", ".join(members)
         raise LinkRefused("name", f"{hello.sender[:40]!r} is not one of the other nodes that {node_id} knows: {named}")
+    if differing := differences(hello.settings, f"on {hello.sender}", own.settings, f"on {node_id}"):
+        text = f"{hello.sender} and {node_id} differ in {', '.join(differing)}; give all nodes the same"
+        raise LinkRefused("settings", text, "; ".join(differing.values()))
     if len(hello.nonce) != NONCE_CHARS or not 0 <= hello.life <= LIFE_MAX:
         raise LinkRefused(
             "version", f"{node_id} does not understand the greeting of {hello.sender}; run one version everywhere"
@@ -232,9 +253,13 @@ def _parsed(head: bytes) -> tuple[str, dict[bytes, bytes]]:
 
 def _refusal(status: str, headers: Mapping[bytes, bytes]) -> LinkRefused:
     """The reason that the other end gives, made printable."""
-    stated = "".join(char if char.isprintable() else "?" for char in headers.get(REFUSAL, b"").decode("latin-1"))
+    stated = _printable(headers.get(REFUSAL, b""))
     named, _, text = stated[:TEXT_MAX].partition(": ")
     for reason in REASONS:
         if reason == named:
-            return LinkRefused(reason, f"it refuses the link: {text}")
+            return LinkRefused(reason, f"it refuses the link: {text}", _printable(headers.get(DETAIL, b"")))
     return LinkRefused("version", f"it answers with HTTP status {status[:20]!r}, so it does not speak {PROTOCOL}")
+
+
+def _printable(value: bytes) -> str:
+    return "".join(char if char.isprintable() else "?" for char in value.decode("latin-1"))

@@ -36,4 +36,5 @@ class Refusals:
         if len(self._logged_s) >= KNOWN_MAX:  # many unknown addresses: better to log too much than to store them all
             self._logged_s.clear()
         self._logged_s[key] = now_s
-        log.warning(event, peer=address, reason=refused.reason, text=str(refused))
+        text = f"{refused}: {refused.detail}" if refused.detail else str(refused)
+        log.warning(event, peer=address, reason=refused.reason, text=text)

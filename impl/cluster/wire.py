@@ -186,6 +186,8 @@ class Life(msgspec.Struct, frozen=True, array_like=True):
 
     life: int
     marks: dict[str, int] = {}
+    is_serving: bool = False
+    """Whether the node that answers has finished its start, so that its settings are the cluster's."""
 
 
 class Meet(msgspec.Struct, frozen=True, array_like=True):

@@ -62,6 +62,12 @@ class LogSettings(msgspec.Struct, frozen=True):
         """Where the tier is in the archive, after `archive.key_prefix`. No bucket has such a name."""
         return f"_{self.name}/"
 
+    def why_not_shared(self, members: int) -> str | None:
+        """Why a cluster of so many nodes cannot use this log; None if it can."""
+        if self.backend != "file" or members <= 1:
+            return None
+        return f"log.backend is file, which {members} nodes cannot share; first change it to server (docs/log-tier.md)"
+
     def decides(self, path: str) -> bool:
         """Does the log decide this path? It has a bucket's objects, its own register, and its uploads."""
         if path.startswith(UPLOAD_PARTS_START):

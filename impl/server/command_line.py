@@ -14,7 +14,7 @@ from impl.cli import COMMANDS
 from impl.config.tls import PeerTlsSettings
 from impl.errors import AmberioError
 from impl.host.private_files import PRIVATE_UMASK
-from impl.node.life.opening import accept_copies, initialise
+from impl.node.life.opening import accept_copies, accept_settings, initialise
 from impl.server.main import run, serve
 from impl.server.process import version
 from impl.server.program import PROGRAM, complain
@@ -150,6 +150,10 @@ def start(
     restored: Annotated[
         bool, typer.Option("--restored", help="Declare that ALL nodes were restored, and exit (docs/backup.md).")
     ] = False,
+    accepts_settings: Annotated[
+        bool,
+        typer.Option("--accept-settings", help="Declare that NO node serves with other agreed settings, and exit."),
+    ] = False,
     no_migrate: NoMigrate = False,
     no_direct_path: NoDirectPath = False,
 ) -> None:
@@ -174,6 +178,9 @@ def start(
     elif restored:
         accept_copies(own.settings, cluster, node_id, may_migrate=not no_migrate)
         print(f"{node_id}: continues from the restored copy; do the same for every node, then start them")
+    elif accepts_settings:
+        accept_settings(own.settings, cluster, node_id)
+        print(f"{node_id}: starts with these settings without waiting for all members")
     else:
         raise typer.Exit(run(serve(own, direct=not no_direct_path, may_migrate=not no_migrate)))
 

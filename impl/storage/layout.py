@@ -1,6 +1,7 @@
 """The layout of a data directory, and the lock that keeps it to one process. Each disk of a node has one.
 
 cluster.json      the cluster's configuration (impl/cluster/registry)
+settings.json     the agreed settings that the cluster has confirmed (impl/node/life/settings_record.py)
 lock              held while a process uses the directory
 registers.db      every register of this node (registers.py), with its -wal and -shm; its format is the directory's
 registers.db.format-<n>.backup    a copy from before a migration (migrate.py)
@@ -28,6 +29,7 @@ from impl.host.private_files import close_to_everybody
 
 DATABASE: Final = "registers.db"
 LOCK: Final = "lock"
+AGREED_SETTINGS: Final = "settings.json"
 STRIPING: Final = "striping"
 NEEDS_ARCHIVE: Final = "needs-archive"
 

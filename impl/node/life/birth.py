@@ -17,7 +17,7 @@ not. If not, the next start asks again; at worst, the number of a life is skippe
 """
 
 import asyncio
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final
 
 import structlog
@@ -35,6 +35,7 @@ from impl.cluster.wire import Hello, Life
 from impl.config.settings import Settings
 from impl.doors import Clock, Network, Random
 from impl.errors import ConfigError, PeerError
+from impl.node.life.settings_record import SettingsRecord
 from impl.node.moving.addresses import addresses
 from impl.node.topology import Topology, topology_of
 from impl.protocol.membership import Membership
@@ -83,6 +84,7 @@ class Uninitialised:
         membership: Membership,
         settings: Settings,
         store: LifeRecord,
+        agreed: SettingsRecord,
         *,
         clock: Clock,
         random: Random,
@@ -105,6 +107,8 @@ class Uninitialised:
         )
         endpoint.carry(self.epochs)
         self._store = store
+        self._agreed = agreed
+        self._counters = endpoint.counters
         self._node_id = node_id
         self._groups = topology.groups
         self._others = topology.others
@@ -132,6 +136,12 @@ class Uninitialised:
         """For operators: why the node does not serve, and which nodes it waits for."""
         silent = [node for node in self._others if node not in self._answers]
         faults = "; ".join(f"{node}: {fault}" for node, fault in self._peers.faults().items() if node in silent)
+        if self._store.is_initialised and not self.has_agreed_settings:
+            changed = ", ".join(self._agreed.changed) or "the agreed settings"
+            return (
+                f"{self._node_id} waits for {', '.join(silent)} to start with the same values of {changed}; "
+                f"the log has any that differ, and docs/cluster.md says how to change them ({faults})"
+            )
         if self._store.is_initialised:
             return (
                 f"{self._node_id} asks the others whether its disks are old copies, and waits a moment for "
@@ -146,6 +156,16 @@ class Uninitialised:
             f"{self._node_id} is uninitialised: it asks the others whether its disk is new, and waits for "
             f"{', '.join(silent)}; start them, or {otherwise}" + (f" ({faults})" if faults else "")
         )
+
+    @property
+    def has_agreed_settings(self) -> bool:
+        """Is it known that the cluster has this node's settings? A peer answers only if it has the same."""
+        agreeing = {node: answer.is_serving for node, answer in self._answers.items()}
+        return self._agreed.may_serve(self._others, agreeing, self._counters.refused["settings"] > 0)
+
+    async def agree_on_settings(self) -> None:
+        """Wait until `has_agreed_settings`, however long that takes."""
+        await self._ask_until(lambda: self.has_agreed_settings)
 
     async def has_compared(self, within_s: float) -> bool:
         """Ask the others how far this node's disks had come; False if some still may answer after `within_s`."""
@@ -174,15 +194,18 @@ class Uninitialised:
 
     async def reported_lives(self) -> Collection[int]:
         """The lives of this node that the others know of, once enough of them have answered."""
+        await self._ask_until(lambda: self._may_decide and self.has_agreed_settings)
+        return [answer.life for answer in self._answers.values()]
+
+    async def _ask_until(self, is_done: Callable[[], bool]) -> None:
         log_at_s = self._clock.monotonic_s() + ANSWER_S  # a short wait is normal, and not worth a warning
-        while not self._may_decide:
+        while not is_done():
             await asyncio.gather(*(self._ask(node, ANSWER_S) for node in self._others if node not in self._answers))
-            if not self._may_decide:
+            if not is_done():
                 await self._clock.sleep(AGAIN_S)
                 if self._clock.monotonic_s() >= log_at_s:
                     log_at_s = self._clock.monotonic_s() + LOG_EVERY_S
                     log.warning("uninitialised", text=self.why)
-        return [answer.life for answer in self._answers.values()]
 
     async def close(self) -> None:
         """Close all links."""

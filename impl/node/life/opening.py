@@ -15,11 +15,13 @@ from impl.archive.opening import open_archive
 from impl.archive.settings import ArchiveSettings
 from impl.cluster.handshake import NodeIdentity
 from impl.cluster.registry.embedded import Cluster
+from impl.config.agreed import agreed_values
 from impl.config.settings import NodeSettings, Settings
 from impl.doors import Clock, Disk, Network, Random, RealClock, RealDisk, RealNetwork, RealRandom
 from impl.errors import ConfigError, Damaged
 from impl.model import slot_of
 from impl.node.life.birth import Uninitialised, begin_first_life, begin_life
+from impl.node.life.settings_record import SettingsRecord
 from impl.node.moving.record import Record
 from impl.node.request.rounds import Rounds
 from impl.protocol.membership import Membership
@@ -135,10 +137,17 @@ class _Start:
     def budget(self) -> Budget:
         return Budget(self.settings.storage.memory_bytes_max)
 
+    @property
+    def disks(self) -> dict[Path, Disk]:
+        return {place.path: self.doors.disk_at(place.path) for place in self.me.disks}
+
     @cached_property
     def record(self) -> Record:
-        disks = {place.path: self.doors.disk_at(place.path) for place in self.me.disks}
-        return Record(disks, self.cluster.first_membership)
+        return Record(self.disks, self.cluster.first_membership)
+
+    @cached_property
+    def agreed(self) -> SettingsRecord:
+        return SettingsRecord(self.disks, agreed_values(self.settings))
 
 
 async def open_node(
@@ -160,6 +169,9 @@ async def open_node(
         reserves = _use_reserves(start)
         undo.callback(_keep_reserves, reserves)
         disks = await _open_current_disks(start, undo)
+        if reason := settings.log.why_not_shared(len(start.record.epochs.current.present)):
+            raise ConfigError(reason)
+        start.agreed.confirm()
         store, directories = disks.store, disks.directories
         tracer = _open_trace(start, store, log)
         undo.callback(tracer.abandon)
@@ -266,10 +278,11 @@ async def _old_copies(start: _Start, store: Store) -> Collection[int]:
     uninitialised = _uninitialised(start, store)
     try:
         uninitialised.open()
-        if not await uninitialised.has_compared(AT_ONCE_S):
+        if not await uninitialised.has_compared(AT_ONCE_S) or not uninitialised.has_agreed_settings:
             # other nodes may be starting too, and have the same question
             async with start.doors.receive(uninitialised):
                 await uninitialised.has_compared(COMPARE_S)
+                await uninitialised.agree_on_settings()
         if uninitialised.not_restored:
             others = ", ".join(uninitialised.not_restored)
             raise ConfigError(
@@ -321,10 +334,11 @@ async def _be_born(start: _Start, disks: _OpenedDisks) -> Collection[int]:
 def _uninitialised(start: _Start, store: Store) -> Uninitialised:
     doors = start.doors
     uninitialised = Uninitialised(
-        NodeIdentity(start.node_id, 0, start.cluster.cluster_id),
+        NodeIdentity(start.node_id, 0, start.cluster.cluster_id, agreed_values(start.settings)),
         start.record.epochs.current,
         start.settings,
         store,
+        start.agreed,
         clock=doors.clock,
         random=doors.random,
         network=doors.network,
@@ -365,6 +379,13 @@ def accept_copies(
         if not store.is_initialised:
             raise ConfigError(f"a disk of {node_id} is empty: nothing was put back there; start it without --restored")
         store.be_restored(store.life + 1)
+
+
+def accept_settings(settings: Settings, cluster: Cluster, node_id: str) -> None:
+    """Declare that no node serves with other agreed settings than these. Raises ConfigError if this node is running."""
+    start = _Start(settings, cluster, node_id, Doors())
+    with _lock(start):
+        start.agreed.confirm()
 
 
 def _open_trace(start: _Start, store: Store, log: structlog.stdlib.BoundLogger) -> Tracer:

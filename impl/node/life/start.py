@@ -18,6 +18,7 @@ from impl.cluster.handshake import NodeIdentity
 from impl.cluster.metrics import LinkMetrics
 from impl.cluster.registry.embedded import Cluster
 from impl.cluster.serving import PeerServer
+from impl.config.agreed import agreed_values
 from impl.config.settings import Settings
 from impl.node.archiving.archivist import Archivist
 from impl.node.archiving.evictor import EVERY_S as EVICT_EVERY_S
@@ -83,7 +84,8 @@ async def start_node(
     """
     doors = doors or Doors()
     opened = await open_node(settings, cluster, node_id, log, doors, may_migrate)
-    identity, epochs = NodeIdentity(node_id, opened.store.incarnation, cluster.cluster_id), opened.record.epochs
+    identity = NodeIdentity(node_id, opened.store.incarnation, cluster.cluster_id, agreed_values(settings))
+    epochs = opened.record.epochs
     common = gather(settings, topology_of(identity, epochs), opened, doors)
     serving = build(common, opened.rounds)
     quorums = Quorums(common.topology, common.peers)

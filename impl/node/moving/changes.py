@@ -125,6 +125,8 @@ def _changed(now: Membership, asked: MembershipChange, settings: Settings) -> Me
     wanted = wanting(now, [_member(now, change) for change in asked.nodes], factor, write_quorum)
     if len(wanted.nodes("active")) > NODES_MAX:
         raise MembershipConflict(f"at most {NODES_MAX} nodes make a cluster; replace one instead")
+    if reason := settings.log.why_not_shared(len(wanted.present)):
+        raise MembershipConflict(reason)
     for change in asked.nodes:
         if change.address:
             check_distinct(settings, wanted, change.node)
