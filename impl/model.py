@@ -4,6 +4,7 @@ They are immutable, comparable, and encodable with msgspec. No rules of the prot
 terms are those of `spec/tla/Register.tla`.
 """
 
+import posixpath
 import unicodedata
 from collections.abc import Callable, Container, Iterable
 from typing import Final, Literal
@@ -493,6 +494,15 @@ def normalise_path(raw: str) -> str:
     if size_bytes > PATH_BYTES_MAX:
         raise PathError(f"the path has {size_bytes} bytes; at most {PATH_BYTES_MAX} are allowed")
     return path
+
+
+def stays_in_bucket(key: str) -> bool:
+    """Is this key an object of its bucket even for a store or proxy that normalises URLs (RFC 3986, section 5.2.4)?
+
+    There, `../x` is in another bucket, and `.` is the bucket itself. Some also take a backslash for a slash.
+    """
+    normalised = (posixpath.normpath(f"./{spelling}") for spelling in (key, key.replace("\\", "/")))
+    return all(each.partition("/")[0] not in (".", "..") for each in normalised)
 
 
 def slot_of(path: str, total_slots: int = TOTAL_SLOTS) -> int:

@@ -18,14 +18,16 @@ from impl.api.outbox import owed
 from impl.api.outbox.entries import Entry, Origin, announced, finished, withdrawn
 from impl.api.outbox.registers import Outboxes
 from impl.api.s3.path_queues import PathQueues
+from impl.api.s3.wire.errors import NoSuchVersion, PreconditionFailed
+from impl.api.versions import spelled
 from impl.config.rules import RuleSettings
-from impl.errors import AmberioError, Locked, NoQuorum, OutcomeUnknown, Overloaded, PreconditionFailed
+from impl.errors import AmberioError, Locked, NoQuorum, OutcomeUnknown, Overloaded
 from impl.model import NULL_VERSION, Applied, Attributes, Stored, with_attribute
 from impl.protocol.change import NO_CONDITION, Condition, recorded
 from impl.protocol.events import Operation
 from impl.protocol.retention import Lock, lock_of, with_lock
 from impl.rules.elements import Subject
-from impl.rules.replication import STATUS, Stamp
+from impl.rules.replication import LATEST_HEADER, STATUS, Stamp
 
 
 class Writers:
@@ -111,19 +113,26 @@ class _Writer:
     async def _change(self, operation: Operation, path: str, make: _Make, terms: _Terms) -> Written:
         if (stamp := self._origin.stamp) is None:
             return await self._reported(operation, path, make, terms)
-        written = await self._reported(operation, path, make, await self._fenced(path, stamp, terms))
+        written = await self._reported(operation, path, make, await self._fenced(operation, path, stamp, terms))
         if written.outcome == "refused":
             raise Overloaded(f"{path!r} was changed while its replica arrived; try again")
         return written
 
-    async def _fenced(self, path: str, stamp: Stamp, terms: _Terms) -> _Terms:
+    async def _fenced(self, operation: Operation, path: str, stamp: Stamp, terms: _Terms) -> _Terms:
         """The terms on which a replicated change takes effect once, and never after a later one (spec: Arrive)."""
-        head, write_id = await self._node.head(path), f"replica {stamp}"
-        if recorded(head, write_id) is None and stamp.is_outdated(head):
-            raise PreconditionFailed(f"{path!r} has this replicated change already, or a later one")
+        if operation == "amend" and not stamp.is_about(terms["attributes"]):
+            raise NoSuchVersion("The version with this id is not the replica that the change is about.")
+        replicas = stamp.replicas_in(head := await self._node.head(path))
+        copies = [
+            version for version, its in replicas.items() if its.identity == stamp.identity and operation != "amend"
+        ]
+        latest = max(replicas.values(), default=None)
+        if latest is not None and (copies or latest.position >= stamp.position):
+            held = ((LATEST_HEADER, str(latest)), *(("x-amz-version-id", spelled(version)) for version in copies))
+            raise PreconditionFailed(f"{path!r} has this replicated change already, or a later one", headers=held)
         unchanged = Condition("generation_is", generation=head.generation if head else 0)
         condition = unchanged if terms["condition"] == NO_CONDITION else terms["condition"]  # an amend has its own
-        return _Terms(condition=condition, write_id=write_id, attributes=stamp.on(terms.get("attributes", ())))
+        return _Terms(condition=condition, write_id=terms["write_id"], attributes=stamp.on(terms.get("attributes", ())))
 
     async def _reported(self, operation: Operation, path: str, make: _Make, terms: _Terms) -> Written:
         if not (self._bucket.documents.notification or self._bucket.documents.replication):
@@ -147,7 +156,8 @@ class _Writer:
         if event is None or not (deliveries := tuple(owed.deliveries(self._bucket.documents, event, subject))):
             return None
         unique, now_ms = self._outboxes.new_id(), self._node.quorum_time().latest_ms
-        return Entry(unique, terms["write_id"] or unique, event, now_ms, self._bucket.owner, self._origin, deliveries)
+        write_id, bucket = terms["write_id"] or unique, self._bucket
+        return Entry(unique, write_id, event, now_ms, bucket.owner, self._origin, deliveries, bucket.creation_id)
 
     async def _announce(self, path: str, entry: Entry) -> None:
         if self._bucket.name in self._writers.congested:

@@ -11,7 +11,7 @@ import msgspec
 
 from impl.archive.face import KEY_BYTES_MAX, PAGE_MAX
 from impl.config.section import Section
-from impl.model import PATH_BYTES_MAX, SYSTEM_START
+from impl.model import PATH_BYTES_MAX, SYSTEM_START, stays_in_bucket
 
 Kind = Literal["none", "s3", "directory"]
 Mode = Literal["none", "write_through", "write_back"]
@@ -86,6 +86,15 @@ class ArchiveSettings(msgspec.Struct, frozen=True):
         """The key of a path in the archive."""
         return self.key_prefix + path
 
+    def escapes(self, path: str) -> bool:
+        """Could an S3 store that normalises URLs take this path's key for one outside the path's bucket?"""
+        key = path.partition("/")[2]
+        return self.kind == "s3" and ".." in key and not stays_in_bucket(key)
+
+    def can_hold(self, path: str) -> bool:
+        """Does the path have a key in the archive? If not, no request is sent for it, and `no_key` says why."""
+        return self.excess_bytes(path) <= 0 and not self.escapes(path)
+
     def excess_bytes(self, path: str) -> int:
         """By how many bytes a path's key exceeds the limit of every archive; 0 or less if it fits."""
         return len(self.key_of(path).encode()) - KEY_BYTES_MAX
@@ -101,8 +110,10 @@ class ScanSettings(msgspec.Struct, frozen=True):
 NO_ARCHIVE: Final = ArchiveSettings()
 
 
-def too_long(settings: ArchiveSettings, path: str) -> str:
-    """The error message for a path whose key is too long for any archive."""
+def no_key(settings: ArchiveSettings, path: str) -> str:
+    """The error message for a path that the archive cannot hold."""
+    if settings.escapes(path):
+        return "this path goes to an S3 archive, where its '..' segments could lead out of its bucket: use another key"
     size_bytes = len(path.encode())
     prefix = f" after archive.key_prefix, {settings.key_prefix!r}" if settings.key_prefix else ""
     return (

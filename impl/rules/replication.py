@@ -1,15 +1,20 @@
 """Which versions of a bucket are copied to a bucket of another cluster, and what a version records of that."""
 
+import hashlib
+import re
 from typing import Final, NamedTuple
 
 import msgspec
 
-from impl.model import STATE_START, Attributes, Head, attribute, with_attribute
+from impl.model import STATE_START, Attributes, Head, Version, attribute, with_attribute
 from impl.rules.elements import Element, Rule, Status, Subject
 
 STATUS: Final = STATE_START + "replication"
 """The attribute with a version's x-amz-replication-status: PENDING, COMPLETED, FAILED or REPLICA."""
 STAMP_HEADER: Final = "x-amberio-replica-of"
+LATEST_HEADER: Final = "x-amberio-latest-replica"
+"""In a destination's 412: the stamp of the last change that it has from the same source."""
+_STAMP_FORMAT: Final = re.compile(r"([!-~]{1,150}):([0-9]{1,20}):([0-9a-f]{1,32})")
 _STAMP: Final = STATE_START + "replica-of"
 
 
@@ -86,27 +91,41 @@ class ReplicationConfiguration(Element, frozen=True):
         return max(selecting, key=lambda rule: rule.priority or 0, default=None)
 
 
+def identity_of(version: Version) -> str:
+    """Identifies a version for ever. Its id does not: generations repeat after a restore or a rebuild."""
+    return hashlib.sha256(f"{version.id} {version.updated_at_ms} {version.etag}".encode()).hexdigest()[:32]
+
+
 class Stamp(NamedTuple):
-    """Where a replicated change comes from: a bucket of some cluster, and the generation that it made there."""
+    """A replicated change: the bucket of some cluster that it comes from, and the `identity_of` its version there.
+
+    `position` orders the changes of a key. It is the generation that the change made, unless the destination is
+    already beyond that because the source was restored.
+    """
 
     source: str
-    generation: int
+    position: int
+    identity: str
 
     def __str__(self) -> str:
-        return f"{self.source}:{self.generation}"
+        return f"{self.source}:{self.position}:{self.identity}"
 
     @classmethod
     def of(cls, text: str) -> "Stamp | None":
         """The stamp that is written like this, or None."""
-        source, _, generation = text.rpartition(":")
-        is_valid = len(text) <= 200 and text.isascii() and source and generation.isdigit()
-        return cls(source, int(generation)) if is_valid else None
+        found = _STAMP_FORMAT.fullmatch(text)
+        return cls(found[1], int(found[2]), found[3]) if found else None
 
     def on(self, attributes: Attributes) -> Attributes:
         """The attributes of the version that this change makes or amends."""
         return with_attribute(with_attribute(attributes, STATUS, "REPLICA"), _STAMP, str(self))
 
-    def is_outdated(self, head: Head | None) -> bool:
-        """Has the path got this change already, or a later one of the same source? (spec: Arrive of Outbox)"""
-        stamps = [Stamp.of(attribute(version.attributes, _STAMP)) for version in head.versions] if head else []
-        return any(other and other.source == self.source and other.generation >= self.generation for other in stamps)
+    def replicas_in(self, head: Head | None) -> "dict[int, Stamp]":
+        """The stamps of a path's versions that come from the same source, by version id."""
+        stamps = {each.id: Stamp.of(attribute(each.attributes, _STAMP)) for each in head.versions} if head else {}
+        return {version: stamp for version, stamp in stamps.items() if stamp and stamp.source == self.source}
+
+    def is_about(self, attributes: Attributes) -> bool:
+        """Are these the attributes of the replica of this change's version?"""
+        stamp = Stamp.of(attribute(attributes, _STAMP))
+        return stamp is not None and stamp.identity == self.identity

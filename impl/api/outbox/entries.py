@@ -47,6 +47,8 @@ class Entry(msgspec.Struct, frozen=True, array_like=True):
     owner: str
     origin: Origin
     deliveries: tuple[Delivery, ...]
+    creation_id: str = ""
+    """That of its bucket."""
     applied: Applied | None = None
 
     @property

@@ -152,7 +152,7 @@ class S3Api:
 
     def jobs(self, courier: Courier) -> Jobs:
         """The background jobs that carry out the rules of buckets; not started yet."""
-        replicator = Replicator(self._node, self._keys.encryption, courier)
+        replicator = Replicator(self._node, self._buckets.writers.outboxes, self._keys.encryption, courier)
         dispatcher = Dispatcher(self._buckets, replicator, courier, self._clock, self._settings.region)
         every_s = self._settings.rules.lifecycle_every_s
         return Jobs(Lifecycle(self._buckets), dispatcher, self._logs, self._clock, every_s)

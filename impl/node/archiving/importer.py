@@ -122,7 +122,7 @@ class Importer:
         head = await self._reader.head(path)
         if head is not None or was_done or path.startswith(SYSTEM_START):
             return head
-        if self._settings.excess_bytes(path) > 0:
+        if not self._settings.can_hold(path):
             return None
         try:
             about = await self._archive.head(self._settings.key_of(path))

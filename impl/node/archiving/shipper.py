@@ -15,7 +15,7 @@ import msgspec
 import structlog
 
 from impl.archive import encrypted, labels
-from impl.archive.settings import too_long
+from impl.archive.settings import no_key
 from impl.cluster.peers import Peers
 from impl.doors import Clock
 from impl.errors import ArchiveChanged, ArchiveUnavailable, NotInArchive, ObjectRefused
@@ -220,7 +220,7 @@ class Shipper:
         return Looked(head, seen, event, known.began_s)
 
     async def _seen(self, path: str) -> Seen:
-        if self._settings.excess_bytes(path) > 0:
+        if not self._settings.can_hold(path):
             return NOTHING  # and it never will hold anything, so a deletion needs no request
         try:
             return labels.seen(await self._archive.head(self._settings.key_of(path)), self._cluster_id)
@@ -229,8 +229,8 @@ class Shipper:
 
     async def _send(self, path: str, looked: Looked) -> Shipped:
         head, seen = looked.head, looked.seen
-        if self._settings.excess_bytes(path) > 0:
-            raise ObjectRefused(too_long(self._settings, path))
+        if not self._settings.can_hold(path):
+            raise ObjectRefused(no_key(self._settings, path))
         left_s = self._left_s(looked.began_s)
         if left_s <= 0:  # an expired timeout would still let the request start
             raise self._too_slow(path)

@@ -15,7 +15,7 @@ from prometheus_client.registry import Collector
 
 from impl import metrics
 from impl.archive import encrypted
-from impl.archive.settings import Mode, too_long
+from impl.archive.settings import Mode, no_key
 from impl.background import BackgroundTask
 from impl.errors import (
     AmberioError,
@@ -23,6 +23,7 @@ from impl.errors import (
     ArchiveCorrupted,
     ArchiveRefused,
     BadBytes,
+    InvalidArgument,
     KeyTooLong,
     NotArchived,
     NotInArchive,
@@ -157,8 +158,11 @@ class Tiering(Collector):
 
     def check_room(self, path: str) -> None:
         """Raises KeyTooLong if the path can never be archived, Overloaded while the backlog is too large."""
-        if self._settings.mode_of(path) != "none" and self._settings.excess_bytes(path) > 0:
-            raise KeyTooLong(f"{too_long(self._settings, path)}; nothing was written")
+        mode = self._settings.mode_of(path)
+        if mode != "none" and self._settings.excess_bytes(path) > 0:
+            raise KeyTooLong(f"{no_key(self._settings, path)}; nothing was written")
+        if mode != "none" and self._settings.escapes(path):
+            raise InvalidArgument(f"{no_key(self._settings, path)}; nothing was written")
         self.check_backlog(path)
 
     def check_backlog(self, path: str) -> None:

@@ -39,8 +39,6 @@ from impl.model import Stored
 from impl.protocol.change import Condition
 from impl.rules.object_lock import ObjectLockConfiguration
 
-RESERVED: Final = frozenset({"internal"})
-"""Names that are the start of another API's URLs."""
 BUCKETS_AT_ONCE_MAX: Final = 1000
 _NAMESPACE: Final = "x-amz-bucket-namespace"
 _OF_AN_ACCOUNT: Final = re.compile("-[0-9]{12}-.+-an$")
@@ -76,10 +74,6 @@ class Buckets:
     async def create(self, call: Call) -> Answer:
         """CreateBucket. For an existing bucket, see `_made_again`."""
         name = call.bucket
-        if name in RESERVED:
-            raise InvalidBucketName(
-                f"The specified bucket is not valid: {name!r} is the start of another API's URLs.", BucketName=name
-            )
         self._check_namespace(call)
         if await self._node.awaits_import(f"{name}/"):  # or the caller would get objects that are yet to be imported
             await self.adopt(name)
@@ -124,8 +118,7 @@ class Buckets:
     async def adopt(self, name: str) -> bool:
         """Create a closed bucket for imported objects if there is none. False if the name is invalid."""
         try:
-            if check_bucket_name(name) in RESERVED:
-                return False
+            check_bucket_name(name)
         except InvalidBucketName:
             return False
         bucket = registers.placeholder(name, self._clock.now_ms(), self._region)

@@ -147,7 +147,7 @@ class Dispatcher:
     async def _deliver(self, path: str, entry: Entry, delivery: Delivery) -> str:
         """Returns the outcome for the metrics. Raises AmberioError if it must be tried again."""
         target, destination = self._targets.get(delivery.target), delivery.destination
-        if not await self._is_wanted(path, delivery):
+        if not await self._is_wanted(path, entry, delivery):
             if destination is not None:
                 await self._replicator.record(path, entry, "FAILED")
             return "dropped"
@@ -158,7 +158,7 @@ class Dispatcher:
         await self._courier.notify(target, message(path, entry, delivery, self._region))
         return "delivered"
 
-    async def _is_wanted(self, path: str, delivery: Delivery) -> bool:
+    async def _is_wanted(self, path: str, entry: Entry, delivery: Delivery) -> bool:
         """An owner gives up a backlog by removing its rules. The last events of a deleted bucket are still sent."""
         name = path.partition("/")[0]
         try:
@@ -166,4 +166,6 @@ class Dispatcher:
         except NoSuchBucket:
             await require_not_hidden(self._node, name)
             return delivery.target in self._targets
+        if bucket.creation_id != entry.creation_id and bucket.owner != entry.owner:
+            return False  # or it would pass for a change of the next owner's bucket, and count towards its backlog
         return owed.is_still_wanted(bucket.documents, delivery)

@@ -10,11 +10,15 @@ from impl.model import NULL_VERSION
 
 
 def message(path: str, entry: Entry, delivery: Delivery, region: str) -> bytes:
-    """The message for a confirmed change. Its sequencer is the generation, so it orders the events of a key."""
+    """The message for a confirmed change. Its sequencer orders the events of a key.
+
+    The time comes first in it, because generations repeat after a restore or a rebuild.
+    """
     assert entry.applied is not None
     applied, origin = entry.applied, entry.origin
     bucket, _, key = path.partition("/")
-    about: dict[str, object] = {"key": quote_plus(key, safe="/"), "sequencer": f"{applied.generation:016X}"}
+    sequencer = f"{applied.at_ms:012X}{applied.generation:016X}"
+    about: dict[str, object] = {"key": quote_plus(key, safe="/"), "sequencer": sequencer}
     if not applied.deleted:
         about |= {"size": applied.size_bytes, "eTag": applied.etag}
     if applied.version != NULL_VERSION:

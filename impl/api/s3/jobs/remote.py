@@ -18,6 +18,7 @@ from impl.api.s3.wire import metadata
 from impl.api.s3.wire.text import xml_text
 from impl.config.rules import Target
 from impl.errors import AmberioError, TargetUnavailable
+from impl.rules.replication import LATEST_HEADER, Stamp
 
 PART_BYTES: Final = 1024**3
 """For a body that is too large for one request, and was not uploaded in parts."""
@@ -25,7 +26,7 @@ _EMPTY: Final = Body.of(b"")
 _FINAL_CODES: Final = frozenset((
     "EntityTooLarge", "EntityTooSmall", "InvalidArgument", "InvalidRequest", "InvalidStorageClass", "InvalidTag",
     "InvalidURI", "KeyTooLongError", "MetadataTooLarge", "NoSuchKey", "NoSuchVersion", "NotImplemented",
-    "RequestHeaderSectionTooLarge",
+    "PreconditionFailed", "RequestHeaderSectionTooLarge",
 ))  # fmt: skip
 """Errors about the change itself. Any other, such as a missing bucket or right, is retried until it is mended."""
 
@@ -35,7 +36,12 @@ class Refused(AmberioError):
 
 
 class Outdated(AmberioError):
-    """The store has this change already."""
+    """The store is at this change's position, or beyond: at `latest`. `copy` is its id for this very version, if any."""
+
+    def __init__(self, text: str, latest: Stamp, copy: str | None) -> None:
+        super().__init__(text)
+        self.latest = latest
+        self.copy = copy
 
 
 @dataclass(frozen=True)
@@ -89,8 +95,8 @@ class RemoteObject:
         if reply.status < 300 and not code:  # CompleteMultipartUpload may fail after its 200
             return reply
         text = f"the target {self.target.name} answers {reply.status} {code}: {message}"
-        if code == "PreconditionFailed":
-            raise Outdated(text)
+        if code == "PreconditionFailed" and (latest := Stamp.of(reply.headers.get(LATEST_HEADER, ""))):
+            raise Outdated(text, latest, reply.headers.get("x-amz-version-id", "")[:1024] or None)
         is_locked = code == "AccessDenied" and "protected by object lock" in message
         raise Refused(text) if code in _FINAL_CODES or is_locked else TargetUnavailable(text)
 

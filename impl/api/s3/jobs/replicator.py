@@ -10,19 +10,21 @@ from impl.api.encryption.envelope import Method, envelope_of
 from impl.api.encryption.service import Encryption
 from impl.api.node_face import ObjectNode
 from impl.api.outbox.entries import Entry
+from impl.api.outbox.registers import Outboxes
 from impl.api.s3.jobs.courier import Courier
 from impl.api.s3.jobs.remote import Outdated, Refused, RemoteObject
 from impl.api.s3.object.locks import retention_of
 from impl.api.s3.object.object_keys import revealed
 from impl.api.s3.wire import lock_headers, metadata, sse, xml, xml_structs
+from impl.api.s3.wire.names import OTHER_APIS
 from impl.config.rules import Target
 from impl.errors import Overloaded
-from impl.model import STATE_START, Head, attribute, with_attribute
+from impl.model import STATE_START, Head, attribute, stays_in_bucket, with_attribute
 from impl.protocol.change import Condition
 from impl.protocol.retention import Lock, lock_of
 from impl.rules.lifecycle import STORAGE_CLASS
 from impl.rules.object_lock import LegalHold
-from impl.rules.replication import STAMP_HEADER, STATUS, Destination, Stamp
+from impl.rules.replication import STAMP_HEADER, STATUS, Destination, Stamp, identity_of
 
 TRIES_MAX: Final = 16
 _COPY: Final = STATE_START + "replica"
@@ -34,8 +36,9 @@ log = structlog.get_logger(__name__)
 class Replicator:
     """Replicates changes. `sent_bytes` counts the bodies that have arrived, by target."""
 
-    def __init__(self, node: ObjectNode, encryption: Encryption, courier: Courier) -> None:
+    def __init__(self, node: ObjectNode, outboxes: Outboxes, encryption: Encryption, courier: Courier) -> None:
         self._node = node
+        self._outboxes = outboxes
         self._encryption = encryption
         self._courier = courier
         self.sent_bytes: Counter[tuple[str]] = Counter()
@@ -45,16 +48,22 @@ class Replicator:
 
         A version that was deleted meanwhile is skipped.
         """
-        bucket, _, key = path.partition("/")
-        common = {STAMP_HEADER: str(Stamp(f"{self._node.cluster_id}/{bucket}", entry.generation))}
-        if destination.account:
-            common["x-amz-expected-bucket-owner"] = destination.account
-        remote = RemoteObject(self._courier, target, f"/{destination.name}/{quote(key)}", common)
+        version = await self._version(path, entry)
+        if version is None or version.current is None:
+            return True
+        source = f"{self._node.cluster_id}/{path.partition('/')[0]}"
+        stamp = Stamp(source, entry.generation, identity_of(version.current))
         try:
-            await self._repeat(remote, destination, path, entry)
-        except Outdated:
-            if entry.event.startswith("ObjectCreated"):
-                await self.record(path, entry, "COMPLETED")
+            try:
+                await self._repeat(self._remote(target, destination, path, stamp), destination, path, entry, version)
+            except Outdated as outdated:
+                if outdated.copy is not None:
+                    await self.record(path, entry, "COMPLETED", _place(target, destination) + outdated.copy)
+                elif await self._must_follow(outdated.latest, path, entry):
+                    remote = self._remote(
+                        target, destination, path, stamp._replace(position=outdated.latest.position + 1)
+                    )
+                    await self._repeat(remote, destination, path, entry, version)
         except Refused as error:
             log.error("not replicated", path=path, reason=str(error))
             await self.record(path, entry, "FAILED")
@@ -79,10 +88,36 @@ class Replicator:
                 return
         raise Overloaded(f"{path!r} is changed too often to record its replication")
 
-    async def _repeat(self, remote: RemoteObject, destination: Destination, path: str, entry: Entry) -> None:
-        if (version := await self._version(path, entry)) is None:
-            return
-        place, copy = f"{remote.target.name}/{destination.name} ", attribute(version.attributes, _COPY)
+    def _remote(self, target: Target, destination: Destination, path: str, stamp: Stamp) -> RemoteObject:
+        """The object in the destination. Raises Refused if its URL could mean anything else: the operator signs it."""
+        key = path.partition("/")[2]
+        if destination.name in OTHER_APIS or not stays_in_bucket(key):
+            raise Refused(f"the key {key!r} in the bucket {destination.name} may not be an object for the destination")
+        common = {STAMP_HEADER: str(stamp)}
+        if destination.account:
+            common["x-amz-expected-bucket-owner"] = destination.account
+        return RemoteObject(self._courier, target, f"/{destination.name}/{quote(key)}", common)
+
+    async def _must_follow(self, latest: Stamp, path: str, entry: Entry) -> bool:
+        """Must a change be sent again, to follow the `latest` one that the destination has reported?
+
+        A change is sent only when all earlier ones have left the outbox. So if this one is still there, `latest` is not
+        its successor, but from a history that the source has lost. The exception is an entry that was abandoned and
+        added again: raises Refused if its version would replace a newer one.
+        """
+        entries = await self._outboxes.update(path)
+        if not any(each.destination for other in entries if other.id == entry.id for each in other.deliveries):
+            return False
+        head = await self._node.head(path)
+        newer = [identity_of(each) for each in head.versions if each.id > entry.generation] if head else []
+        if latest.identity in newer and entry.event.startswith(("ObjectCreated", "ObjectRemoved")):
+            raise Refused("the destination has a newer version already")
+        return True
+
+    async def _repeat(
+        self, remote: RemoteObject, destination: Destination, path: str, entry: Entry, version: Head
+    ) -> None:
+        place, copy = _place(remote.target, destination), attribute(version.attributes, _COPY)
         if version.marker:
             await remote.mark()
         elif not entry.event.startswith("ObjectCreated"):
@@ -126,3 +161,7 @@ class Replicator:
         """Without a retention that has ended, which no store would accept."""
         lock = lock_of(version.attributes)
         return lock if lock.until_ms > self._node.quorum_time().earliest_ms else Lock(hold=lock.hold)
+
+
+def _place(target: Target, destination: Destination) -> str:
+    return f"{target.name}/{destination.name} "

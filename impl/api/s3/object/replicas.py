@@ -31,7 +31,7 @@ def stamped(call: Call, operation: str) -> Call:
         raise InvalidRequest(f"{STAMP_HEADER} cannot be used with a presigned URL.")
     call.require(_NEEDS[operation], call.key)
     if (stamp := Stamp.of(call.headers[STAMP_HEADER])) is None:
-        raise InvalidArgument(f"{STAMP_HEADER} must be SOURCE:GENERATION", ArgumentName=STAMP_HEADER)
+        raise InvalidArgument(f"{STAMP_HEADER} must be SOURCE:POSITION:VERSION", ArgumentName=STAMP_HEADER)
     if not call.found.is_versioned:
         raise InvalidBucketState("Versioning must be Enabled on the destination of replication.")
     return replace(call, stamp=stamp)

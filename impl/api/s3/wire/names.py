@@ -16,6 +16,8 @@ from impl.api.s3.wire.errors import InvalidArgument, InvalidBucketName, InvalidU
 
 KEY_BYTES_MAX: Final = 1024
 
+OTHER_APIS: Final = frozenset({"internal", "iceberg", "delta-sharing"})
+"""The first segments of other APIs' URLs. A request for an object in such a bucket could be a call of that API."""
 _LABEL: Final = "[a-z0-9](?:[a-z0-9-]*[a-z0-9])?"
 BUCKET_NAMES_MAX: Final = 1024
 """How many valid names are remembered, as every request has one."""
@@ -57,6 +59,10 @@ def check_bucket_name(name: str) -> str:
         raise InvalidBucketName(
             f"The specified bucket is not valid: {name!r} begins or ends as only names that S3 reserves do.",
             BucketName=name,
+        )
+    if name in OTHER_APIS:
+        raise InvalidBucketName(
+            f"The specified bucket is not valid: {name!r} is the start of another API's URLs.", BucketName=name
         )
     if _is_ipv4(name):
         raise InvalidBucketName(f"The specified bucket is not valid: {name!r} reads as an IP address.", BucketName=name)

@@ -154,7 +154,7 @@ async def replica_is_forged(site: Site) -> None:
     site.bodies["bucket/a"] = b"a"
     await site.must(200, "PUT", "/bucket/a", b"a", **AS_GUEST)
     for method, query in (("PUT", ""), ("DELETE", ""), ("POST", "?uploads"), ("PUT", "?tagging")):
-        await site.must(403, method, f"/bucket/a{query}", **AS_GUEST, **{STAMP_HEADER: "other/bucket:9"})
+        await site.must(403, method, f"/bucket/a{query}", **AS_GUEST, **{STAMP_HEADER: "other/bucket:9:a"})
 
 
 SHAPE: Final = ClusterShape(slots=4, disks_per_node=2)
