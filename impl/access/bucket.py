@@ -11,6 +11,7 @@ import msgspec
 
 from impl.access.acl import PRIVATE, Acl, Ownership, PublicAccessBlockConfiguration, decode_acl, encode_acl
 from impl.access.errors import InvalidRequest
+from impl.access.principal import Bindings
 from impl.model import BUCKETS_START, INLINE_BODY_BYTES_MAX, Attributes, Head
 from impl.rules.access_logs import LoggingEnabled
 from impl.rules.lifecycle import LifecycleConfiguration
@@ -72,6 +73,7 @@ class Documents(msgspec.Struct, frozen=True, omit_defaults=True):
     """A bucket's configuration as set by clients. `policy` is the text exactly as it was put, "" for none."""
 
     policy: str = ""
+    policy_bindings: Bindings = ()
     encryption: EncryptionRule | None = None
     website: WebsiteConfiguration | None = None
     requester_pays: bool = False
@@ -127,7 +129,12 @@ class Bucket(msgspec.Struct, frozen=True):
     @property
     def protections(self) -> object:
         """A value that changes with the settings that decide who may act here, and whether deletes are final."""
-        return self.owner, self.acl, self.documents.policy, self.blocked, self.has_acls, self.versioning
+        policy = self.documents.policy, self.documents.policy_bindings
+        return self.owner, self.acl, policy, self.blocked, self.has_acls, self.versioning
+
+    def inherited(self, head: Head) -> bool:
+        """Is this a tombstone from before the bucket was created? Its key is the business of a former owner."""
+        return head.deleted and not head.marker and head.updated_at_ms < self.created_ms
 
     @property
     def is_placeholder(self) -> bool:

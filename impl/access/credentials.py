@@ -23,6 +23,7 @@ from typing import Final
 
 import msgspec
 
+from impl.access.arns import account_id
 from impl.access.principal import NOBODY, Principal, of_account
 from impl.config.section import Faults, Section
 from impl.config.yaml_reader import BadYaml, read_yaml
@@ -98,6 +99,7 @@ class Credentials:
         # by digest: the time to look up a raw token would reveal how much of it matches an existing one
         self._by_token = {_digest(one.token): one for one in self._by_id.values() if one.token}
         self._accounts = frozenset(credential.identity.name for credential in self._by_id.values())
+        self._names_by_id = {account_id(name): name for name in self._accounts}
         self._ordinary = frozenset(identity.name for identity in self.identities() if not identity.root)
 
     def __len__(self) -> int:
@@ -117,6 +119,10 @@ class Credentials:
     def has_account(self, name: str) -> bool:
         """Whether any key belongs to this account."""
         return name in self._accounts
+
+    def account_with_id(self, id_: str) -> str | None:
+        """The name of the account with this id, if any key belongs to it."""
+        return self._names_by_id.get(id_)
 
     def is_operator(self, name: str) -> bool:
         """Whether an account has only root keys. Any other key could create a user with more rights than its own."""

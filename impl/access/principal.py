@@ -12,6 +12,8 @@ from impl.access.policy_conditions import Context
 from impl.memoize import memoize
 
 BOUNDARY: Final = "permissions boundary"
+Bindings = tuple[tuple[str, str], ...]
+"""The ARNs of users and roles in a policy, each with the unique id that it meant (impl/access/iam/bindings.py)."""
 
 
 class Limit(msgspec.Struct, frozen=True):
@@ -75,6 +77,11 @@ NOBODY: Final = Principal(
     frozenset(),
     {"aws:principaltype": "Anonymous", "aws:principalaccount": "anonymous", "aws:userid": "anonymous"},
 )
+
+
+def bound_name(arn: str, unique_id: str) -> str:
+    """A name of a user, a role or a role's session that no later one with this ARN has."""
+    return f"{arn} {unique_id}"
 
 
 def described(account: str, kind: str, arn: str, unique_id: str) -> Context:

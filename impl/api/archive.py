@@ -12,6 +12,7 @@ from impl.api.http.exchange import Answer, Operation, Request, json_answer
 from impl.api.http.routes import Route
 from impl.api.node_face import ArchiveOperations, Indexed, ObjectNode
 from impl.api.rights import on_list, on_object
+from impl.api.walking import Page, visible_page
 from impl.errors import InvalidArgument
 
 PREFIX: Final = "/_/api/v1/archive"
@@ -109,11 +110,14 @@ class ArchiveApi:
     async def index(self, request: Request) -> Answer:
         """A page of this node's archive records, for the paths it replicates, in byte order of the paths."""
         query = arguments.query_arguments(request.query)
-        found, after = await self._operations.index(
-            arguments.raw_prefix(query),
-            arguments.decode_cursor(query.get("cursor")),
-            arguments.list_limit(query.get("limit")),
-        )
+        prefix = arguments.raw_prefix(query)
+
+        async def read_page(after: str | None, limit: int) -> Page[Indexed]:
+            rows, next_after = await self._operations.index(prefix, after, limit)
+            return [(row.path, row.head, row) for row in rows], next_after
+
+        after, limit = arguments.decode_cursor(query.get("cursor")), arguments.list_limit(query.get("limit"))
+        found, after = await visible_page(read_page, request.bucket, after, limit)
         cursor = None if after is None else arguments.encode_cursor(after)
         return json_answer(200, IndexAnswer([_item(indexed) for indexed in found], cursor))
 

@@ -30,7 +30,7 @@ from impl.api.quotas import Quotas
 from impl.api.rights import BLOBS
 from impl.api.write_wishes import OWNER_EXPECTED
 from impl.doors import Clock
-from impl.errors import Deleted, NeverWritten
+from impl.errors import AmberioError, Deleted, NeverWritten, OutcomeUnknown
 from impl.model import NULL_VERSION
 
 ADMIN: Final = "admin_"
@@ -43,6 +43,7 @@ class BucketGuard(Protocol):
     """Ensures that a write lands in the bucket it was authorised for, even if that is recreated meanwhile."""
 
     async def require_same(self, bucket: Bucket) -> None: ...
+    async def require_unowned(self, name: str) -> None: ...
     async def settle(self, bucket: Bucket, path: str, written: Made, token: str) -> None: ...
 
 
@@ -167,9 +168,23 @@ class Guard:
             if request.bucket is None:
                 name, _, key = arguments.object_path(request.path.removeprefix(BLOBS)).partition("/")
                 request.bucket = await self._bucket(name) if key else None
+                if key and request.bucket is None and len(name) <= registers.NAME_CHARS_MAX:
+                    return await self._write_outside(handle, request, name)
             return await (handle(request) if request.bucket is None else self._write(handle, request, request.bucket))
 
         return write_in_bucket
+
+    async def _write_outside(self, handle: Handler, request: Request, name: str) -> Answer:
+        """Write below a name that is no bucket. It is acknowledged only if no tenant's new bucket can adopt it."""
+        if isinstance(request.body, BodyStream):
+            request.body.before_end(partial(self._buckets.require_unowned, name))
+        answer = await handle(request)
+        if answer.status in (200, 201):
+            try:
+                await self._buckets.require_unowned(name)
+            except AmberioError as error:
+                raise OutcomeUnknown(f"written, but not confirmed to be outside any bucket: {error}") from error
+        return answer
 
     async def _write(self, handle: Handler, request: Request, bucket: Bucket) -> Answer:
         """Write into the bucket that the request was authorised for, however long the body takes to arrive."""

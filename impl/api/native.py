@@ -18,6 +18,7 @@ from impl.api.node_face import BodySource, ObjectNode, Written
 from impl.api.quotas import Quotas
 from impl.api.rights import BLOBS, on_list, on_object, on_requested_path
 from impl.api.versions import blob_id, no_room, spelled
+from impl.api.walking import Page, visible_page
 from impl.api.writers import Writers
 from impl.errors import (
     AmberioError,
@@ -251,7 +252,7 @@ class NativeApi:
             written = await delete_current(node, request.bucket, path, condition=condition, write_id=write_id)
         if written.outcome == "refused" or written.is_id_taken:
             return _refused(request, path, condition, written)
-        if written.generation == 0:
+        if written.generation == 0 or await self._found_inherited(request, path, written):
             raise NeverWritten(f"{path!r} was never written")
         has_version = (bool(query) or written.marker) and written.outcome != "unchanged"
         answer = DeleteAnswer(
@@ -264,6 +265,13 @@ class NativeApi:
         )
         return json_answer(200, answer, _version_headers(None, written.generation))
 
+    async def _found_inherited(self, request: Request, path: str, written: Written) -> bool:
+        """Did a tenant's delete find only a tombstone that is older than its bucket?"""
+        if written.outcome != "unchanged" or request.bucket is None or not request.account or request.identity.root:
+            return False
+        head = await self._node.head(path)
+        return head is not None and request.bucket.inherited(head)
+
     # -- reads
 
     async def get(self, request: Request) -> Answer:
@@ -271,6 +279,8 @@ class NativeApi:
         path = arguments.object_path(request.path[len(BLOBS) :])
         query = arguments.query_arguments(request.query) if request.query else {}
         head = await self._node.head(path)
+        if head is not None and request.bucket is not None and request.bucket.inherited(head):
+            head = None
         named = arguments.version_id(query.get("version"))
         if head is not None and named is not None:
             head = head.at(named)
@@ -326,14 +336,15 @@ class NativeApi:
         """A page of the objects whose path begins with a prefix."""
         query = arguments.query_arguments(request.query)
         await reserve("listing", LISTING_BYTES)
-        listing = await self._node.list(
-            arguments.blobs_prefix(query),
-            arguments.list_limit(query.get("limit")),
-            arguments.decode_cursor(query.get("cursor")),
-            arguments.flag("include_deleted", query.get("include_deleted")),
-        )
-        items = [_item(path, head) for path, head in listing.items]
-        after = listing.next_after
+        prefix = arguments.blobs_prefix(query)
+        include_deleted = arguments.flag("include_deleted", query.get("include_deleted"))
+
+        async def read_page(after: str | None, limit: int) -> Page[Item]:
+            listing = await self._node.list(prefix, limit, after, include_deleted)
+            return [(path, head, _item(path, head)) for path, head in listing.items], listing.next_after
+
+        after, limit = arguments.decode_cursor(query.get("cursor")), arguments.list_limit(query.get("limit"))
+        items, after = await visible_page(read_page, request.bucket, after, limit)
         return json_answer(200, ListAnswer(items, None if after is None else arguments.encode_cursor(after)))
 
     # -- the cluster, as a client may see it
@@ -383,9 +394,11 @@ class NativeApi:
 
 
 def _write_id(request: Request) -> str | None:
-    """The write id for the register. The account is part of it, so one id from two accounts names two writes."""
+    """The write id for the register. One id names two writes in two accounts, or in two buckets of one name."""
     given = arguments.write_id(request.header(b"x-amberio-write-id"))
-    return f"{request.account} {given}" if given is not None and request.account else given
+    if given is None or not request.account:
+        return given
+    return f"{request.account}@{request.bucket.creation_id if request.bucket else ''} {given}"
 
 
 def _is_versioned(request: Request, query: Mapping[str, str]) -> bool:

@@ -1,12 +1,18 @@
 """What background jobs share: walking over many registers, and dividing them among the nodes."""
 
-from collections.abc import AsyncIterator
-from typing import Final
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import Final, TypeVar
 
+from impl.access.bucket import Bucket
 from impl.api.node_face import Node
 from impl.model import Head
 
 PAGE: Final = 1000
+
+
+Item = TypeVar("Item")
+Page = tuple[list[tuple[str, Head, Item]], str | None]
+"""Items, each after its path and head; and the path after which the next page begins, if there is one."""
 
 
 async def walk(
@@ -27,3 +33,16 @@ async def walk(
 def is_ours(node: Node, path: str) -> bool:
     """Does work on this path fall to this node? If nodes disagree, it falls to several, or to none until they agree."""
     return node.by_preference(node.locate(path)[1].nodes)[0] == node.node_id
+
+
+async def visible_page(
+    read_page: Callable[[str | None, int], Awaitable[Page[Item]]], bucket: Bucket | None, after: str | None, limit: int
+) -> tuple[list[Item], str | None]:
+    """Up to `limit` items, and the path to continue after. Neither reveals a tombstone that `bucket` has inherited."""
+    rows, after = await read_page(after, limit)
+    if bucket is None:
+        return [item for _, _, item in rows], after
+    while not (visible := [(path, item) for path, head, item in rows if not bucket.inherited(head)]) and after:
+        rows, after = await read_page(after, PAGE)
+    shown = visible[:limit]
+    return [item for _, item in shown], shown[-1][0] if after or len(visible) > limit else None

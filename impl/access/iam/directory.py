@@ -73,6 +73,13 @@ class Directory:
         """The account with this id, if it has records and is in service."""
         return await _Lookup(self.accounts, self.ring.keys).account(id_)
 
+    async def stored_account(self, id_: str) -> Account | None:
+        """The account with this id, even if it is suspended or has no records yet; None if there is none."""
+        if (revision := await self.accounts.read(id_)) is not None:
+            return revision.account
+        name = self.ring.keys.account_with_id(id_)
+        return None if name is None else Account(name)
+
     async def session_of(self, identity: Identity) -> Session:
         """The caller's session; for a long-term key, the start of one with the same rights."""
         if identity.token:

@@ -9,7 +9,7 @@ from impl.access.iam.records import AccessKey, Group, ManagedPolicy, PolicyHolde
 from impl.access.iam.sessions import Session, SessionPolicies
 from impl.access.policy import Policy, deny_all, or_deny_all, parse_identity
 from impl.access.policy_conditions import iso_time, of_tags
-from impl.access.principal import BOUNDARY, Limit, Principal, described, of_account
+from impl.access.principal import BOUNDARY, Limit, Principal, bound_name, described, of_account
 
 
 def of_holder(account: Account, holder: PolicyHolder, is_operator: bool) -> Principal:
@@ -25,7 +25,7 @@ def of_holder(account: Account, holder: PolicyHolder, is_operator: bool) -> Prin
         holders += [account.get(Group, name) for name in holder.groups]
     policies = tuple(policy for each in holders for policy in _policies_of(account, each))
     limits = (Limit(BOUNDARY, (_managed(account, holder.boundary),)),) if holder.boundary else ()
-    names = frozenset({arn, holder.unique_id})
+    names = frozenset({arn, holder.unique_id, bound_name(arn, holder.unique_id)})
     return Principal(account.name, arn, names, context, policies, limits, is_operator=is_operator)
 
 
@@ -53,7 +53,8 @@ def of_session(account: Account, parent: Principal, session: Session) -> Princip
         arn, unique_id = named_session(account.name, session)
         context["aws:userid"] = unique_id
     limits = tuple(_limit(account, "session policy", policies) for policies in session.limits)
-    return replace(parent, arn=arn, names=parent.names | {arn}, context=context, limits=(*parent.limits, *limits))
+    names = {arn, bound_name(arn, session.roles[-1].unique_id)} if session.roles else {arn}
+    return replace(parent, arn=arn, names=parent.names | names, context=context, limits=(*parent.limits, *limits))
 
 
 def named_session(account: str, session: Session) -> tuple[str, str]:

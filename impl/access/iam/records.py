@@ -4,6 +4,8 @@ from typing import ClassVar
 
 import msgspec
 
+from impl.access.principal import Bindings
+
 
 class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True, gc=False):
     """Anything in an account. Within a `kind`, names are unique whatever their case.
@@ -21,6 +23,12 @@ class Tenant(Record, frozen=True, kw_only=True, tag=True):
 
     kind = "tenant"
     is_suspended: bool = False
+
+
+class DeletedTenant(Record, frozen=True, kw_only=True, tag=True):
+    """All that is left of a deleted tenant. Its name, from which its ids follow, is never given to another."""
+
+    kind = "deleted tenant"
 
 
 class AccessKey(Record, frozen=True, kw_only=True, tag=True):
@@ -78,6 +86,7 @@ class Role(PolicyHolder, frozen=True, kw_only=True, tag=True):
     id_prefix = "AROA"
     inline_chars_max = 10_240
     trust: str = ""
+    trust_bindings: Bindings = ()
     description: str = ""
     session_s_max: int = 3600
 
@@ -111,4 +120,4 @@ class Provider(Entity, frozen=True, kw_only=True, tag=True):
     thumbprints: tuple[str, ...] = ()
 
 
-AnyRecord = Tenant | AccessKey | User | Group | Role | ManagedPolicy | Provider
+AnyRecord = Tenant | DeletedTenant | AccessKey | User | Group | Role | ManagedPolicy | Provider

@@ -1,5 +1,6 @@
 """The log-authoritative tier: its marks, its restore drill, and restores of a bucket to a sequence number."""
 
+from contextlib import aclosing
 from typing import TYPE_CHECKING, Annotated
 
 import msgspec
@@ -9,6 +10,7 @@ from impl.api.admin.endpoints import endpoint
 from impl.api.encryption.rotation import Rotation
 from impl.api.node_face import ObjectNode
 from impl.api.s3.bucket.buckets import Buckets
+from impl.api.walking import PAGE
 from impl.errors import InvalidArgument, NeverWritten
 from impl.logtier.reports import DrillReport, LogStatus, Rehydrated, Restored
 from impl.model import LOGS_START
@@ -104,13 +106,26 @@ class LogAdmin:
         await self._log().tier.at_least(at)
         head = await self._log().objects.head(path_of(name), at)
         if head is None or head.deleted:
-            return
+            return await self._check_no_blobs(name, at)
         then, now = of_head(name, head), await self._buckets.require(name)
         if then.creation_id != now.creation_id and (owner := self._buckets.account_of(then.owner)) != now.owner:
             raise InvalidArgument(
                 f"at {at}, {name} was a bucket of {owner!r}, and now it is another, of {now.owner!r}; "
                 f"give it to {owner!r} first"
             )
+
+    async def _check_no_blobs(self, name: str, at: int) -> None:
+        """What was stored under the name while it was no bucket belonged to root keys."""
+        owner = (await self._buckets.require(name)).owner
+        if self._buckets.is_root(owner):
+            return
+        async with aclosing(self._log().objects.heads(f"{name}/", None, at, PAGE)) as heads:
+            async for path, head in heads:
+                if head.version_ids:
+                    raise InvalidArgument(
+                        f"at {at}, {path!r} was in no bucket, and now {name} belongs to {owner!r}; "
+                        "give it to an account of root keys first"
+                    )
 
     async def _prefix(self, asked: Keys) -> str:
         await self._buckets.require(asked.bucket)

@@ -16,7 +16,7 @@ from impl.access.iam.account import Account
 from impl.access.iam.errors import InvalidAction, InvalidClientTokenId, MissingAuthenticationToken
 from impl.access.iam.records import Tenant
 from impl.api.http.exchange import JSON_TYPE, Answer, HeaderPairs, Request, read_body
-from impl.api.iam import sts, tenants
+from impl.api.iam import entities, sts, tenants
 from impl.api.iam.call import Call
 from impl.api.iam.operations import ROWS, check_not_narrowed, perform
 from impl.api.iam.wire import Parameters, Result, as_json, as_xml
@@ -109,7 +109,10 @@ class IamApi:
     async def _perform(self, call: Call) -> Result | None:
         service, _, name = call.action.partition(":")
         if service == "iam":
-            return perform(ROWS[name], _as_tenant(call) if call.parameters.text("Tenant", "") else call)
+            result = perform(ROWS[name], _as_tenant(call) if call.parameters.text("Tenant", "") else call)
+            if name in entities.SETTING_TRUST:
+                await entities.bind_trust(call, self._directory.stored_account)
+            return result
         if service == "sts":
             result = await sts.ACTIONS[name](self._sts, call)
         else:

@@ -6,7 +6,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from impl.access.arns import account_id, iam_arn
-from impl.access.iam.errors import DeleteConflict, EntityAlreadyExists
+from impl.access.errors import MalformedPolicy
+from impl.access.iam.account import Account
+from impl.access.iam.bindings import FindAccount, bind
+from impl.access.iam.errors import DeleteConflict, EntityAlreadyExists, MalformedPolicyDocument
 from impl.access.iam.records import Entity, Group, ManagedPolicy, PolicyHolder, Role, User
 from impl.access.policy import parse_trust
 from impl.api.iam import shapes
@@ -16,6 +19,7 @@ from impl.api.iam.wire import Result, date
 
 GROUPS_PER_USER_MAX: Final = 10
 TRUST_CHARS_MAX: Final = 4096
+SETTING_TRUST: Final = ("CreateRole", "UpdateAssumeRolePolicy")
 SESSION_S_RANGE: Final = (3600, 12 * 3600)
 """What a role's longest session can be set to."""
 
@@ -120,6 +124,20 @@ def update_description(call: Call) -> Result:
 def update_trust(call: Call) -> None:
     """UpdateAssumeRolePolicy."""
     call.put(replace(call.entity(Role), trust=_trust(call, "PolicyDocument")))
+
+
+async def bind_trust(call: Call, find_other: FindAccount) -> None:
+    """Complete an action of SETTING_TRUST: bind the principals of the new policy. Raises MalformedPolicyDocument."""
+    own = call.account.changed(call.changes)
+    role = own.get(Role, call.name(Role))
+
+    async def find_account(id_: str) -> Account | None:
+        return own if id_ == account_id(own.name) else await find_other(id_)
+
+    try:
+        call.put(replace(role, trust_bindings=await bind(parse_trust(role.trust, "the trust policy"), find_account)))
+    except MalformedPolicy as error:
+        raise MalformedPolicyDocument(str(error)) from None
 
 
 def add_to_group(call: Call) -> None:

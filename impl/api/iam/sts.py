@@ -15,6 +15,7 @@ from impl.access.denials import open_reference
 from impl.access.errors import AccessDenied
 from impl.access.evaluator import Protection, evaluate
 from impl.access.iam.account import Account, account_id_in
+from impl.access.iam.bindings import bound
 from impl.access.iam.directory import Directory
 from impl.access.iam.errors import (
     InvalidAuthorizationMessageException,
@@ -164,6 +165,7 @@ def _trusting(call: Call, account: Account, caller: Principal, more: Context, se
     arn = call.parameters.text("RoleArn")
     role = account.at(Role, arn)
     trust = None if role is None else or_deny_all(parse_trust, role.trust, "the role's trust policy")
+    trust = bound(trust, role.trust_bindings) if role and trust else None
     source = session.context.get(SOURCE_IDENTITY, ())
     known = {
         **keys_of_entity(role),

@@ -6,11 +6,12 @@ from typing import Final
 from msgspec.structs import replace
 
 from impl.access import bucket as buckets
-from impl.access.arns import account_id, canonical_user_id
+from impl.access.arns import account_id, canonical_user_id, names_of_account
 from impl.access.iam import store
 from impl.access.iam.directory import Directory
 from impl.access.iam.errors import DeleteConflict, EntityAlreadyExists
-from impl.access.iam.records import Entity, Tenant
+from impl.access.iam.records import DeletedTenant, Entity, Role, Tenant
+from impl.access.policy import Policy, or_deny_all, parse, parse_trust
 from impl.api.iam import keys
 from impl.api.iam.call import PAGE_MAX, Call
 from impl.api.iam.wire import Result, date
@@ -30,9 +31,14 @@ class Tenants:
     async def create(self, call: Call) -> Result:
         """CreateTenant, with its first key."""
         name, file = call.account.name, self._directory.ring.keys
-        ids_in_file = {account_id(identity.name) for identity in file.identities()}
-        if call.account.find(Tenant, name) or file.find(name) or account_id(name) in ids_in_file:
+        if call.account.find(Tenant, name) or file.find(name) or file.account_with_id(account_id(name)):
             raise EntityAlreadyExists(f"There is an account or a key named {name} already.")
+        if call.account.find(DeletedTenant, name):
+            raise EntityAlreadyExists(
+                f"A deleted tenant was named {name}, and grants may still name it; use another name."
+            )
+        if left := "IAM records" if call.account.records else await self._reference_to(name):
+            raise EntityAlreadyExists(f"A former account named {name} has left {left}; use another name.")
         tenant = Tenant(name=name, created_s=call.now_s)
         call.put(tenant)
         return {"Tenant": _shape(tenant), **keys.add(call, None)}
@@ -52,6 +58,7 @@ class Tenants:
         await self._require_no_buckets(tenant)
         for record in call.account.records.values():
             call.delete(record)
+        call.put(DeletedTenant(name=tenant.name, created_s=call.now_s))
         return {}
 
     async def list_all(self, call: Call) -> Result:
@@ -71,6 +78,19 @@ class Tenants:
                 hidden = ", which log.buckets hides" if is_hidden(self._node, holder, path) else ""
                 raise DeleteConflict(f"The tenant still owns the bucket {name}{hidden}; delete that, or give it away.")
 
+    async def _reference_to(self, account: str) -> str | None:
+        """A bucket or role that names an account. One that was removed from the keys file leaves no other trace."""
+        async for holder, path, _ in walk_stores(self._node, buckets.START):
+            name, head = path.removeprefix(buckets.START), await holder.head(path)
+            if head is not None and not head.deleted and _bucket_names(buckets.of_head(name, head), account):
+                return f"rights to the bucket {name}"
+        async for id_, _ in self._below(store.START):
+            other = await self._directory.stored_account(id_)
+            for role in other.every(Role) if other else ():
+                if _policy_names(or_deny_all(parse_trust, role.trust, role.name), account):
+                    return f"rights to the role {role.name} of the account {id_}"
+        return None
+
     async def _below(self, start: str) -> AsyncIterator[tuple[str, Head]]:
         after = None
         while True:
@@ -79,6 +99,16 @@ class Tenants:
                 yield path.removeprefix(start), head
             if (after := page.next_after) is None:
                 return
+
+
+def _bucket_names(bucket: buckets.Bucket, account: str) -> bool:
+    if bucket.owner == account or any(grant.grantee in names_of_account(account) for grant in bucket.acl.grants):
+        return True
+    return _policy_names(or_deny_all(parse, bucket.documents.policy.encode(), bucket.name), account)
+
+
+def _policy_names(policy: Policy, account: str) -> bool:
+    return any(each.principals and each.principals.names & names_of_account(account) for each in policy.statements)
 
 
 def _shape(tenant: Tenant) -> Result:

@@ -90,7 +90,15 @@ class S3Api:
         self._verifier = verifier or Verifier(KeyRing(), settings.region, settings.simple_keys)
         writers = writers or Writers(node, settings.rules)
         quotas = quotas or Quotas(node, clock)
-        self._buckets = Buckets(node, clock, settings.region, self._verifier.keys, writers, quotas=quotas)
+        self._buckets = Buckets(
+            node,
+            clock,
+            settings.region,
+            self._verifier.keys,
+            writers,
+            quotas=quotas,
+            directory=self._verifier.directory,
+        )
         self._websites = Websites(self._buckets, settings.website_domains, self._answer)
         self._cross_origin = CrossOrigin(self._buckets, lambda request: self._target_of(request).bucket)
         self._access = Access(node, self._buckets, settings.anonymous)

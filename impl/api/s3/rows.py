@@ -52,7 +52,7 @@ class Handlers:
         self.buckets = buckets
         self.configuration = Configuration(node, buckets, clock)
         self.properties = Properties(self.configuration)
-        self.permissions = Permissions(self.configuration)
+        self.permissions = Permissions(self.configuration, buckets.directory)
         self.lists = Lists(node)
         self.objects = Objects(node, buckets, keys)
         self.attributes = ObjectAttributes(self.objects)

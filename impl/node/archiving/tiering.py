@@ -285,7 +285,7 @@ class Tiering(Collector):
 
     async def envelope(self, path: str) -> str:
         """The envelope of the archive's copy of a path; "" unless there is an encrypted one. Raises ArchiveError."""
-        if not self.may_be_elsewhere(path) or self._settings.excess_bytes(path) >= 1:
+        if not self.may_be_elsewhere(path) or not self._settings.can_hold(path):
             return ""
         key = self._settings.key_of(path)
         try:

@@ -7,6 +7,7 @@ from urllib.parse import quote, unquote
 import msgspec
 
 from impl.access.iam.sessions import Session
+from impl.access.principal import Bindings
 from impl.api.iceberg.errors import CatalogError
 from impl.model import Attributes
 
@@ -63,6 +64,7 @@ class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
     chose that; only then does a right to the table imply a right to what is there. A staged table has nothing else.
     Of a namespace: `members` counts its tables and views. Of the warehouse: the catalog lends the rights of
     `storage_key`. `roles` has the principals of each role, apart from `policy`, so that neither replaces the other.
+    `bindings` are those of each role, and under "" those of `policy`.
     """
 
     kind: Kind
@@ -80,6 +82,7 @@ class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
 
     policy: str = ""
     roles: dict[str, tuple[str, ...]] = {}
+    bindings: dict[str, Bindings] = {}
     tags: dict[str, str] = {}
 
     @property

@@ -6,8 +6,10 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from impl.access.iam.bindings import bound
 from impl.access.policy import Policy, or_deny_all
 from impl.access.policy.parser import parse_attached
+from impl.access.principal import Bindings
 from impl.api.iceberg.catalog.entries import Entry, Name, dotted, slashed
 from impl.memoize import memoize
 
@@ -48,22 +50,22 @@ def of_role(role: str, principals: Sequence[str]) -> str:
     return msgspec.json.encode({"Statement": [statement]}).decode()
 
 
-def documents(name: Name, levels: Sequence[Entry]) -> Iterator[tuple[str, str]]:
-    """The policies that apply to a name, from the warehouse down, each after the name of its level."""
+def documents(name: Name, levels: Sequence[Entry]) -> Iterator[tuple[str, str, Bindings]]:
+    """The policies that apply to a name, from the warehouse down, each between its level and its bindings."""
     for depth, entry in enumerate(levels):
         level = dotted(name[:depth]) or "the warehouse"
         if entry.policy:
-            yield level, entry.policy
+            yield level, entry.policy, entry.bindings.get("", ())
         for role, principals in entry.roles.items():
-            yield level, of_role(role, principals)
+            yield level, of_role(role, principals), entry.bindings.get(role, ())
 
 
 @memoize()
-def combined(applying: tuple[tuple[str, str], ...]) -> Policy | None:
+def combined(applying: tuple[tuple[str, str, Bindings], ...]) -> Policy | None:
     """The `documents` as one policy, so a denial at any level decides. One that is unreadable denies everything."""
     statements = [
         replace(statement, label=f"{statement.label} (on {level})")
-        for level, document in applying
-        for statement in or_deny_all(parse, document, level).statements
+        for level, document, bindings in applying
+        for statement in bound(or_deny_all(parse, document, level), bindings).statements
     ]
     return Policy("the catalog's policies", statements) if statements else None

@@ -11,7 +11,9 @@ from msgspec.structs import replace
 from impl.access.arns import account_id, normalised
 from impl.access.credentials import Identity
 from impl.access.iam import principals
+from impl.access.iam.bindings import bind
 from impl.access.iam.records import Role, User
+from impl.access.principal import Bindings
 from impl.api.http.exchange import Answer, json_answer
 from impl.api.iceberg.catalog import policies
 from impl.api.iceberg.catalog.entries import Count, DataFilter, Document, Entry, Kind, Name, checked
@@ -69,12 +71,11 @@ def _everywhere(ending: str) -> list[str]:
 async def put_policy(call: Call) -> Answer:
     """Replace the policy of one level; null removes it. Its roles stay."""
     resource, policy = (await call.resource()).require("PutPolicy"), call.body(_Policy).policy
-    text = (
-        ""
-        if policy is None
-        else _valid(call, policy if isinstance(policy, str) else msgspec.json.encode(policy).decode())
+    text = "" if policy is None else policy if isinstance(policy, str) else msgspec.json.encode(policy).decode()
+    bindings = {"": () if policy is None else await _bindings(call, text)}
+    await call.edit(
+        resource, "PutPolicy", lambda entry: replace(entry, policy=text, bindings=entry.bindings | bindings)
     )
-    await call.edit(resource, "PutPolicy", lambda entry: replace(entry, policy=text))
     return NO_CONTENT
 
 
@@ -84,10 +85,10 @@ async def put_role_binding(call: Call) -> Answer:
     resource, asked = (await call.resource()).require("PutPolicy"), call.body(_Binding)
     if asked.role not in policies.ROLES:
         raise CatalogError(f"there is no role {asked.role[:50]!r}; use one of {', '.join(policies.ROLES)}")
-    if asked.principals:
-        _valid(call, policies.of_role(asked.role, asked.principals))
+    bindings = await _bindings(call, policies.of_role(asked.role, asked.principals)) if asked.principals else ()
 
     def bound(entry: Entry) -> Entry:
+        entry = replace(entry, bindings=entry.bindings | {asked.role: bindings})
         return replace(entry, roles={k: v for k, v in (entry.roles | {asked.role: asked.principals}).items() if v})
 
     await call.edit(resource, "PutPolicy", bound)
@@ -99,7 +100,7 @@ async def get_effective_policy(call: Call) -> Answer:
     """All policies that apply, from the warehouse down; and the roles of this level."""
     resource = (await call.resource()).require("GetPolicy")
     applying = policies.documents(resource.name, resource.levels)
-    found = [{"level": level, "policy": msgspec.Raw(document.encode())} for level, document in applying]
+    found = [{"level": level, "policy": msgspec.Raw(document.encode())} for level, document, _ in applying]
     lends = resource.levels[0].storage_key is not None
     return json_answer(200, {"policies": found, "roles": resource.entry.roles, "has-storage-key": lends})
 
@@ -226,13 +227,12 @@ async def delete_data_filter(call: Call) -> Answer:
     return NO_CONTENT
 
 
-def _valid(call: Call, document: str) -> str:
-    if (
-        policies.parse(document, "the policy", call.warehouse.bucket.name).is_public
-        and call.warehouse.bucket.blocked.block_public_policy
-    ):
+async def _bindings(call: Call, document: str) -> Bindings:
+    """Check a new policy, and bind its principals. Raises MalformedPolicy, Forbidden."""
+    policy = policies.parse(document, "the policy", call.warehouse.bucket.name)
+    if policy.is_public and call.warehouse.bucket.blocked.block_public_policy:
         raise Forbidden("this would be public, and the bucket blocks public policies")
-    return document
+    return await bind(policy, call.catalog.directory.stored_account)
 
 
 async def _limit(call: Call, edited: Callable[[Entry], Entry]) -> Answer:

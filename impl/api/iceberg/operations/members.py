@@ -118,7 +118,10 @@ async def register(call: Call) -> Answer:
         else:
             await claim(named, transaction)
         transaction.put(
-            named.path, replace(entry, policy=old.policy, roles=old.roles, tags=old.tags, filters=old.filters)
+            named.path,
+            replace(
+                entry, policy=old.policy, roles=old.roles, bindings=old.bindings, tags=old.tags, filters=old.filters
+            ),
         )
         return version
 

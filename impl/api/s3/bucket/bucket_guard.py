@@ -13,19 +13,27 @@ the write reports that its outcome is unknown. It cannot report success, as anot
 overwritten the object and then undone both. Nor can it undo itself, as it may have overwritten an object that the new
 bucket has acknowledged. There are no clocks and no locks, and a mark left by a crashed node is harmless.
 
+The same idea keeps a tenant's new bucket from adopting blobs that root keys have written outside any bucket:
+
+    CreateBucket    reserves the name, lists it, and creates the bucket if the reservation is unchanged
+    root's write    writes the blob, reads the bucket's register, cancels any reservation, and only then is acknowledged
+
+A reservation is a delete marker in the bucket's register, so for every other request there is no bucket yet.
+
 As in S3, uploads in progress do not keep a bucket alive: they are deleted with it (multipart.py).
 """
 
+from collections.abc import Awaitable, Callable
 from typing import Final
 
 import msgspec
 
-from impl.access.bucket import Bucket, creation_id_of, path_of
+from impl.access.bucket import Bucket, creation_id_of, of_head, path_of
 from impl.api.http.body import BodyStream
-from impl.api.node_face import Made, ObjectNode
+from impl.api.node_face import Made, ObjectNode, Written
 from impl.api.s3.call import Call, object_path
-from impl.api.s3.wire.errors import BucketNotEmpty, NoSuchBucket, OperationAborted
-from impl.errors import AmberioError, OutcomeUnknown
+from impl.api.s3.wire.errors import BucketAlreadyExists, BucketNotEmpty, NoSuchBucket, OperationAborted
+from impl.errors import AmberioError, Conflict, OutcomeUnknown
 from impl.model import NULL_VERSION, Head, Stored
 from impl.protocol.change import NO_CONDITION, Condition
 
@@ -35,11 +43,52 @@ ATTEMPTS_MAX: Final = 16
 """How often to retry after a conflict with another client; each conflict means that some client made progress."""
 
 
+_NEVER: Final = Condition("etag_is", "no bucket has this")
+
+
 class BucketGuard:
-    """Deletes buckets, and confirms writes into them."""
+    """Creates and deletes buckets, and confirms writes into them."""
 
     def __init__(self, node: ObjectNode) -> None:
         self._node = node
+
+    async def create_empty(self, name: str, write: Callable[[Condition], Awaitable[Written]]) -> Written:
+        """Create a bucket by calling `write`, provided that nothing is stored under its name. "refused": it exists.
+
+        Raises BucketAlreadyExists if something is stored, and OperationAborted if every attempt met a conflict.
+        """
+        for _ in range(ATTEMPTS_MAX):
+            head = await self._node.head(path_of(name))
+            if head is not None and not head.deleted:
+                return await write(_NEVER)  # a retry still gets its first outcome
+            if head is None or not head.marker:
+                found = Condition("generation_is", generation=head.generation if head else 0)
+                await self._node.mark(path_of(name), condition=found, write_id=None, versioned=False)
+            elif await self.is_empty(name):
+                written = await write(Condition("generation_is", generation=head.generation))
+                if written.outcome != "refused":
+                    return written
+            elif await self._cancel(name, head):
+                raise BucketAlreadyExists(BucketName=name)
+        raise OperationAborted()
+
+    async def require_unowned(self, name: str) -> None:
+        """For a write that began outside any bucket: raises Conflict if an account has created this one since.
+
+        Otherwise `create_empty` will see everything that was written before this call.
+        """
+        for _ in range(ATTEMPTS_MAX):
+            head = await self._node.head(path_of(name))
+            if head is not None and not head.deleted and (owner := of_head(name, head).owner):
+                raise Conflict(f"{owner} has created the bucket {name} meanwhile, and owns whatever is written there")
+            if head is None or not head.marker or await self._cancel(name, head):
+                return
+        raise Conflict(f"a bucket {name} is being created; try again")
+
+    async def _cancel(self, name: str, reservation: Head) -> bool:
+        """Remove a reservation; False if the register has changed since."""
+        unchanged = Condition("generation_is", generation=reservation.generation)
+        return (await self._node.delete(path_of(name), condition=unchanged, write_id=None)).outcome != "refused"
 
     async def delete(self, bucket: str, token: str, creation_id: str | None = None) -> None:
         """Delete an empty bucket. `token` must be unique in the cluster for each call.

@@ -14,9 +14,10 @@ from impl.access.arns import S3_ARN, account_id
 from impl.access.authorizer import Authorizer, decide, not_authorized
 from impl.access.bucket import START, Bucket, Documents
 from impl.access.credentials import KeyRing
+from impl.access.iam.directory import Directory
 from impl.api.bucket_registers import write_bucket
 from impl.api.http.exchange import Answer
-from impl.api.node_face import ObjectNode
+from impl.api.node_face import ObjectNode, Written
 from impl.api.quotas import Quotas
 from impl.api.s3.bucket import listing
 from impl.api.s3.bucket.bucket_guard import BucketGuard
@@ -49,8 +50,17 @@ class Buckets:
     """The buckets of the cluster, and the operations on them."""
 
     def __init__(
-        self, node: ObjectNode, clock: Clock, region: str, keys: KeyRing, writers: Writers, *, quotas: Quotas
+        self,
+        node: ObjectNode,
+        clock: Clock,
+        region: str,
+        keys: KeyRing,
+        writers: Writers,
+        *,
+        quotas: Quotas,
+        directory: Directory | None,
     ) -> None:
+        self.directory = directory
         self.writers = writers
         self.guard = BucketGuard(node)
         self.quotas = quotas
@@ -72,7 +82,7 @@ class Buckets:
         return self._of_account(registers.of_head(name, head))
 
     async def create(self, call: Call) -> Answer:
-        """CreateBucket. For an existing bucket, see `_made_again`."""
+        """CreateBucket. Only a root key adopts blobs under the name. For an existing bucket, see `_made_again`."""
         name = call.bucket
         self._check_namespace(call)
         if await self._node.awaits_import(f"{name}/"):  # or the caller would get objects that are yet to be imported
@@ -93,14 +103,18 @@ class Buckets:
         if documents.object_lock is not None:
             bucket = msgspec.structs.replace(bucket, versioning="Enabled")
         body = registers.body(bucket)
-        written = await self._node.write(
-            registers.path_of(name),
-            Stored(body, (), len(body), creation_id),
-            condition=_ABSENT,
-            write_id=call.write_id(region, bucket.acl, bucket.documents),
-            content_type="",
-            attributes=registers.attributes(bucket),
-        )
+
+        async def write(condition: Condition) -> Written:
+            return await self._node.write(
+                registers.path_of(name),
+                Stored(body, (), len(body), creation_id),
+                condition=condition,
+                write_id=call.write_id(region, bucket.acl, bucket.documents),
+                content_type="",
+                attributes=registers.attributes(bucket),
+            )
+
+        written = await (write(_ABSENT) if call.may_all else self.guard.create_empty(name, write))
         if written.outcome == "refused":
             await self._made_again(bucket, has_acl=not call.headers.keys().isdisjoint(acls.HEADERS))
         call.request.written = written
@@ -202,6 +216,10 @@ class Buckets:
     def account_of(self, owner: str) -> str:
         """The current account for an owner that a register names."""
         return self._keys.keys.account_of(owner)
+
+    def is_root(self, owner: str) -> bool:
+        """Does a bucket with this owner belong to root keys alone?"""
+        return not owner or self._keys.keys.is_operator(owner)
 
     def _of_account(self, bucket: Bucket) -> Bucket:
         account = self.account_of(bucket.owner)

@@ -10,6 +10,8 @@ from msgspec.structs import replace
 
 from impl.access.acl import PublicAccessBlockConfiguration
 from impl.access.bucket import Bucket
+from impl.access.iam.bindings import bind
+from impl.access.iam.directory import Directory
 from impl.access.policy import parse
 from impl.api.http.exchange import Answer
 from impl.api.s3 import documents
@@ -37,10 +39,11 @@ class OwnershipControls(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 class Permissions:
-    """The operations on these settings."""
+    """The operations on these settings. Without a `directory`, there are no users or roles."""
 
-    def __init__(self, configuration: Configuration) -> None:
+    def __init__(self, configuration: Configuration, directory: Directory | None) -> None:
         self._configuration = configuration
+        self._directory = directory
 
     async def acl(self, call: Call) -> Answer:
         """GetBucketAcl."""
@@ -67,18 +70,21 @@ class Permissions:
     async def put_policy(self, call: Call) -> Answer:
         """PutBucketPolicy."""
         document = await call.document()
-        is_public = parse(document, call.bucket).is_public
+        policy = parse(document, call.bucket)
+        bindings = await bind(policy, self._directory.stored_account) if self._directory else ()
 
         def edit(bucket: Bucket) -> Bucket:
-            if is_public and bucket.blocked.block_public_policy:
+            if policy.is_public and bucket.blocked.block_public_policy:
                 raise AccessDenied("Access Denied: public policies are blocked by the BlockPublicPolicy setting")
-            return replace(bucket, documents=replace(bucket.documents, policy=document.decode()))
+            return replace(
+                bucket, documents=replace(bucket.documents, policy=document.decode(), policy_bindings=bindings)
+            )
 
         return await self._configuration.changed(call, document, edit, 204)
 
     async def delete_policy(self, call: Call) -> Answer:
         """DeleteBucketPolicy."""
-        return await self._configuration.put_documents(call, 204, policy="")
+        return await self._configuration.put_documents(call, 204, policy="", policy_bindings=())
 
     async def block(self, call: Call) -> Answer:
         """GetPublicAccessBlock."""

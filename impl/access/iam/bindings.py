@@ -1,0 +1,65 @@
+"""Binds the users and roles that a resource's policy names to their unique ids, when the policy is put.
+
+So a later user or role of the same name gains nothing (IAM User Guide, "AWS JSON policy elements: Principal"). Denials
+stay with the name, and so also apply to a later one.
+"""
+
+import re
+from collections.abc import Awaitable, Callable
+from functools import lru_cache
+from typing import Final
+
+from msgspec.structs import replace
+
+from impl.access.errors import MalformedPolicy
+from impl.access.iam.account import Account
+from impl.access.iam.records import Role, User
+from impl.access.policy.statements import ALLOW, Policy, Statement
+from impl.access.principal import Bindings, bound_name
+
+FindAccount = Callable[[str], Awaitable[Account | None]]
+"""Returns the account with an id; None if the cluster has none."""
+
+_ENTITY: Final = re.compile(r"arn:aws:(?:iam|sts)::([0-9]{12}):(user|role|assumed-role)/([^/]*).*", re.DOTALL)
+
+
+async def bind(policy: Policy, find_account: FindAccount) -> Bindings:
+    """The bindings to store with a policy. An ARN in an account that the cluster does not have is bound to nobody.
+
+    Raises MalformedPolicy for a user or role that does not exist, and the errors of reads.
+    """
+    bindings = []
+    for arn in sorted({name for statement in policy.statements for name in _grantees(statement)}):
+        if (named := _ENTITY.fullmatch(arn)) is None:
+            continue
+        if (account := await find_account(named[1])) is None:
+            bindings.append((arn, ""))
+            continue
+        is_session = named[2] == "assumed-role"
+        entity = account.find(Role, named[3]) if is_session else account.at(User, arn) or account.at(Role, arn)
+        if entity is None:
+            raise MalformedPolicy(f"Invalid principal in policy: {arn[:200]} does not exist; create it first")
+        bindings.append((arn, entity.unique_id))
+    return tuple(bindings)
+
+
+@lru_cache(maxsize=256)
+def bound(policy: Policy, bindings: Bindings) -> Policy:
+    """The policy to evaluate: it grants only to the users and roles that had their ARNs when it was put."""
+    if not bindings:
+        return policy
+    names = {arn: bound_name(arn, unique_id) for arn, unique_id in bindings}
+
+    def narrowed(statement: Statement) -> Statement:
+        if statement.principals is None or not _grantees(statement):
+            return statement
+        grantees = frozenset(names.get(name, name) for name in statement.principals.names)
+        return replace(statement, principals=replace(statement.principals, names=grantees))
+
+    return Policy(policy.label, map(narrowed, policy.statements), policy.size_bytes)
+
+
+def _grantees(statement: Statement) -> frozenset[str]:
+    """The principals that a statement allows something, or exempts from a denial."""
+    principals = statement.principals
+    return principals.names if principals and (statement.effect is ALLOW or principals.negated) else frozenset()
