@@ -179,6 +179,7 @@ class Answers(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     `reading`. A page of a list is answered after a `list`. Other fields are named as in histories. Only the system
     writes to paths that begin with `internal`. With one of the `acceptances`, a replica stores a write. A write-through
     is answered after `archived`. A `read` may name its `replicas`, and in `write_replicas` how many a write needs.
+    Unless a path is deleted, it recognises the retry of a put for `remembered_writes` generations.
     """
 
     proposals: tuple[str, ...]
@@ -192,6 +193,7 @@ class Answers(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     archived: str | None = None
     write_replicas: str = "write_replicas"
     scans: Scans | None = None
+    remembered_writes: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -39,6 +39,7 @@ class Stored:
     body: bytes = b""
     content_type: str = ""
     recent: list[Written] = field(default_factory=list)
+    attempts: set[tuple[str | None, bytes | None]] = field(default_factory=set, repr=False)
 
     def earlier(self, write_id: str | None) -> Written | None:
         """The earlier answer to this write, if it is still remembered."""
@@ -50,6 +51,7 @@ class Stored:
         self.generation += 1
         self.is_live, self.etag, self.body, self.content_type = etag is not None, etag, body or b"", content_type
         written = Written(write_id, self.generation, etag, body)
+        self.attempts.add((write_id, body))
         self.recent = [*self.recent, written][-REMEMBERED_WRITES:]
         return written
 

@@ -316,6 +316,8 @@ class ApiMachine(RuleBasedStateMachine):
             assert reply.headers.get("x-amberio-outcome") == "failed"
         elif earlier is not None:
             self.check_written(path, earlier, reply, replayed=True)
+        elif guard.holds is not None and retry.write_id is not None and (retry.write_id, body) in stored.attempts:
+            assert (reply.status, reply.headers.get("x-amberio-outcome")) == (503, "unknown")
         elif self.is_refused(guard, stored, reply):
             return
         elif body is not None:

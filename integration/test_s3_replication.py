@@ -146,11 +146,11 @@ def test_a_replica_needs_its_right_and_is_applied_once_and_in_order(sites: Sites
     def send(actions: list[str], *generations: int) -> list[int]:
         allow = {"Effect": "Allow", "Principal": "*", "Action": actions, "Resource": "/*"}
         sites.there.put_bucket_policy(Bucket=bucket, Policy=policy_of(bucket, [allow]))
-        stamps = ({"x-amberio-replica-of": f"c/b:{generation}"} for generation in generations)
+        stamps = ({"x-amberio-replica-of": f"c/b:{generation}:{generation}"} for generation in generations)
         return [sites.far.ask("n1", "PUT", f"/{bucket}/k", b"x", stamp).status for stamp in stamps]
 
     assert send(["s3:PutObject"], 1) == [403]
-    assert send(["s3:PutObject", "s3:ReplicateObject"], 5, 5, 4, 6) == [200, 200, 412, 200]
+    assert send(["s3:PutObject", "s3:ReplicateObject"], 5, 5, 4, 6) == [200, 412, 412, 200]
     assert len(history(sites.there, bucket)) == 2
 
 

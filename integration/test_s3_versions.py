@@ -192,7 +192,7 @@ def test_of_many_who_create_one_key_where_versions_are_kept_one_does(nodes: S3No
 def test_writes_through_all_nodes_at_once_each_keep_their_version(nodes: S3Nodes, versioned: str) -> None:
     """A write with an unknown outcome is retried by its client, and still makes only one version.
 
-    There are 16 writes, because a path remembers no more: a retry after 16 other writes counts as a new one.
+    There are 16 writes, because a path remembers no more: a retry after 16 other writes has an unknown outcome.
     """
     clients = [nodes.client(node, retries={"total_max_attempts": 5}) for node in nodes.names]
     with ThreadPoolExecutor(8) as pool:

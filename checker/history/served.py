@@ -23,6 +23,7 @@ from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from heapq import heappop, heappush
+from itertools import pairwise
 from typing import Final
 
 from checker.history import contents, pages
@@ -57,6 +58,7 @@ def check(served: Served, operations: Sequence[Operation], answers: Answers) -> 
     all_writes = [operation for operation in operations if operation.is_write]
     faults += _check_unasked(served, all_writes, answers)
     faults += _check_once(served, all_writes)
+    faults += _check_retries(served, all_writes, answers.remembered_writes)
     windows = {node: _Windows(pinned[node]) for node in sorted({operation.node for operation in judged})}
     for node, own_writes in pinned.items():
         faults += _check_times(windows[node], own_writes)
@@ -183,6 +185,21 @@ def _check_once(served: Served, writes: Sequence[Operation]) -> Iterator[History
         generations = made[key] | answered
         if made[key] and len(generations) > 1 + sum(bool(each.used_id) for each in own):
             yield unserved(own[0], f"it took effect more than once, as the generations {sorted(generations)}")
+
+
+def _check_retries(served: Served, writes: Sequence[Operation], remembered_writes: int) -> Iterator[HistoryFault]:
+    """The same put under the same id is not applied again while its path must remember it, even if it is sent anew."""
+    made: defaultdict[tuple[str, str, str | None], set[int]] = defaultdict(set)
+    for (_, path, write_id), acknowledged in served.writes.items():
+        for each in acknowledged:
+            if each.outcome == "applied" and each.proposal.operation == "put":
+                made[path, write_id, each.proposal.etag].add(each.generation)
+    resent = {(write.path, write.sent_id): write for write in writes if write.used_id}
+    for (path, write_id, _), generations in made.items():
+        for first, second in pairwise(sorted(generations)) if (path, write_id) in resent else ():
+            between = (each for number in range(first, second) for each in served.applied.get((path, number), ()))
+            if second - first <= remembered_writes and not any(each.operation == "delete" for each in between):
+                yield unserved(resent[path, write_id], f"it was applied again, as the generations {first} and {second}")
 
 
 def _check_refusal(served: Served, write: Operation, windows: "_Windows") -> Iterator[HistoryFault]:

@@ -1,7 +1,8 @@
 """The settings that safety requires to be equal on all nodes (docs/cluster.md#agreed-settings). Pure.
 
 Nodes that differ in one refuse each other's links (impl/cluster/handshake.py), and a node serves with new values only
-once the cluster has them (impl/node/life/settings_record.py). tests/test_agreed.py classifies all other settings.
+once the cluster has them (impl/node/life/settings_record.py).
+integration/test_agreed_settings.py gives the reason why each other setting may differ.
 """
 
 import hashlib
@@ -26,7 +27,6 @@ AGREED: Final[Mapping[str, Callable[[Settings], object]]] = {
     "log.low_water_mark": lambda settings: "automatic" if settings.log.releases else "manual",
     # a node evicts bodies and forgets tombstones on the word of the node that has archived them
     "archive.archive_type": lambda settings: settings.archive.kind,
-    "archive.s3.endpoint": lambda settings: (s3 := settings.archive.s3) and _without_credentials(s3.endpoint_url or ""),
     "archive.s3.bucket": lambda settings: (s3 := settings.archive.s3) and s3.bucket,
     "archive.directory.path": lambda settings: (path := settings.archive.directory) and os.path.abspath(path),  # noqa: PTH100
     "archive.key_prefix": lambda settings: settings.archive.key_prefix,

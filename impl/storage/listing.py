@@ -79,5 +79,5 @@ def without_body(head: Head) -> Head:
         head.marker,
         head.older,
         head.is_imported,
-        head.write_ids,
+        write_ids=head.write_ids,
     )

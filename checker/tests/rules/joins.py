@@ -157,6 +157,7 @@ WRONG = {
     "a replay of a generation that was not made yet": Records(
         [LOST, replace(W1, generation=2)], [write(1, "w1", 2)[0], *REPLAY]
     ),
+    "a late retry that took effect again": Records([W1, replace(W2, used_id="w1", etag=E1)], T1 + write(2, "w1", 2)),
     "a write that took effect at two nodes": Records([W1], T1, {"n2": write(2, "w1", 2)}),
     "a write without an answer that took effect twice": Records([LOST], write(1, "u", 1) + write(2, "u", 2)),
     "a failed write that took effect": Records([GIVEN_UP], T1),

@@ -187,13 +187,11 @@ class SharingAdmin:
                 f"source is {str(given)[:200]!r}; give WAREHOUSE.NAMESPACE.TABLE or s3://BUCKET/TABLE"
             )
         warehouse, iceberg = await self._registry.warehouse(levels[0], key, request), checked(tuple(levels))[1:]
-        files, _ = await source(warehouse, iceberg, location)
+        files, _, creation_id = await source(warehouse, iceberg, location)
         if await anext((files if iceberg else files.at(f"{location}/_delta_log")).listed(), None) is None:
             raise NeverWritten(f"there is no table at {files.directory}")
         names = asked.schema.lower(), asked.name.lower()
-        return SharedTable(
-            *names, levels[0], warehouse.bucket.creation_id, files.directory, iceberg, asked.history, key
-        )
+        return SharedTable(*names, levels[0], creation_id, files.directory, iceberg, asked.history, key)
 
     async def _rights(self, asked: RecipientRights, request: Request) -> dict[str, object]:
         request.details = f"{asked.name} shares={asked.shares} networks={asked.networks}"

@@ -28,7 +28,8 @@ class SharedTable(msgspec.Struct, frozen=True):
     """The Iceberg table `iceberg` of a bucket's catalog; or, if that is (), the Delta table at `location`.
 
     It is read with the current rights of the `key` that shared it, and only at the location and in the bucket that it
-    had then: whoever can replace the table must not be able to redirect the share.
+    had then: whoever can replace the table must not be able to redirect the share. `creation_id` covers the bucket
+    and, for Iceberg, the table.
     """
 
     schema: str
@@ -158,21 +159,21 @@ class Registry:
     async def open(self, table: SharedTable, request: Request) -> tuple[Files, str]:
         """A table's directory, and the location of its metadata if it is Iceberg's. Raises AccessDenied, Forbidden."""
         warehouse = await self.warehouse(table.bucket, table.key, request)
-        files, metadata = await source(warehouse, table.iceberg, table.location)
-        if (warehouse.bucket.creation_id, files.directory) != (table.creation_id, table.location):
+        files, metadata, creation_id = await source(warehouse, table.iceberg, table.location)
+        if (creation_id, files.directory) != (table.creation_id, table.location):
             raise Forbidden(f"{table.schema}.{table.name} was moved or replaced; the provider must share it again")
         return files, metadata
 
 
-async def source(warehouse: Warehouse, iceberg: Name, location: str) -> tuple[Files, str]:
-    """Like `Registry.open`, for a table that need not be shared yet."""
+async def source(warehouse: Warehouse, iceberg: Name, location: str) -> tuple[Files, str, str]:
+    """Like `Registry.open`, for a table that need not be shared yet. Also returns its creation id."""
     if not iceberg:
-        return warehouse.own_files(location), ""
+        return warehouse.own_files(location), "", warehouse.bucket.creation_id
     table = await Resource.find(warehouse, "table", iceberg)
     files = await table.files("LoadTable")
     if table.filters:
         raise Forbidden("a data filter applies to the key that shares this table")
-    return files, table.entry.metadata_location
+    return files, table.entry.metadata_location, f"{warehouse.bucket.creation_id} {table.entry.creation_id}"
 
 
 def digest_of(token: str) -> str:

@@ -2,6 +2,7 @@
 
 import asyncio
 import hashlib
+import itertools
 from collections.abc import AsyncIterator, Mapping, Sequence
 
 import msgspec
@@ -84,6 +85,7 @@ class NodeDouble:
         self.cold_tier = None
         self.log_name = None
         self.not_imported: set[str] = set()
+        self._tokens = itertools.count()
 
     async def restore(self, path: str) -> int:
         return self.heads[path].size_bytes
@@ -297,7 +299,7 @@ class NodeDouble:
         return Listing(found[:limit], found[limit - 1][0] if len(found) > limit else None)
 
     def _token(self) -> str:
-        return f"call {len(self.calls)}"
+        return f"call {next(self._tokens)}"
 
     async def _pass(self) -> None:
         await self.gate.wait()

@@ -33,11 +33,20 @@ class Reply(msgspec.Struct, frozen=True):
     body: bytes
 
 
+class _NodeClock(RealClock):
+    def __init__(self, node: NodeDouble) -> None:
+        self._node = node
+
+    def now_ms(self) -> int:
+        return self._node.now_ms
+
+
 class Faces:
     """Both APIs over one node. `native_anonymous`: the native one is open to everybody."""
 
     def __init__(self, native_anonymous: bool = False) -> None:
-        node, clock = NodeDouble(), RealClock()
+        node = NodeDouble()
+        clock = _NodeClock(node)
         verifier = Verifier(KeyRing(KEYS), None)
         self._s3 = S3Api(node, S3Settings(), verifier, clock)
         native = NativeSettings(anonymous=native_anonymous)

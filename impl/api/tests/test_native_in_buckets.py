@@ -7,7 +7,9 @@ import json
 from collections.abc import Awaitable, Callable, Mapping
 
 import pytest
+from msgspec.structs import replace
 
+from impl.api.bucket_registers import change_bucket
 from impl.api.http.body import BodyStream
 from impl.api.rights import BLOBS
 from impl.api.tests.faces import ROOT, Faces
@@ -65,7 +67,8 @@ def test_after_an_acknowledged_delete_nothing_is_read(before: str, by: str, vers
         faces = Faces(native_anonymous=who == "nobody")
         if before != "an S3 object":  # the bucket did not exist yet, so this creates a version where none would be kept
             assert await faces.request(ROOT, "PUT", NATIVE, "versioned=true", b"old") == 201
-        assert await faces.request("alice", "PUT", BUCKET) == 200
+        assert await faces.request(ROOT, "PUT", BUCKET) == 200
+        await change_bucket(faces.node, BUCKET[1:], lambda bucket: replace(bucket, owner="alice"), "given")
         if versioning:
             await version(faces, versioning)
         if before != "a native version":

@@ -62,6 +62,7 @@ class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
 
     Of a table or view: `location` is the directory of its files. It `is_managed` if the server or the bucket's owner
     chose that; only then does a right to the table imply a right to what is there. A staged table has nothing else.
+    `creation_id` distinguishes it from earlier and later ones of the same name and location.
     Of a namespace: `members` counts its tables and views. Of the warehouse: the catalog lends the rights of
     `storage_key`. `roles` has the principals of each role, apart from `policy`, so that neither replaces the other.
     `bindings` are those of each role, and under "" those of `policy`.
@@ -71,6 +72,7 @@ class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
     metadata_location: str = ""
     location: str = ""
     is_managed: bool = False
+    creation_id: str = ""
     filters: tuple[DataFilter, ...] = ()
     schedule: Schedule | None = None
 

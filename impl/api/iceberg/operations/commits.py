@@ -193,7 +193,7 @@ async def _create_staged(table: Resource, metadata: jobs.Metadata, transaction: 
     location = metadata.directory
     table.check_prefixes(location)
     entry, staged = (
-        Entry("table", location=location, is_managed=True),
+        Entry("table", location=location, is_managed=True, creation_id=table.warehouse.catalog.random.token()),
         table.warehouse.staged_path(table.name, location),
     )
     if await table.warehouse.catalog.store.get(staged) is not None and await transaction.get(staged) is not None:

@@ -77,7 +77,7 @@ async def create(call: Call) -> Answer:
     kind, asked, catalog = _kind(call), call.body(_New), call.catalog
     action = f"Create{kind.title()}"
     named = (await call.find(kind, (*call.namespace, asked.name))).require(action)
-    entry = Entry(kind, location=named.new_location(), is_managed=True)
+    entry = Entry(kind, location=named.new_location(), is_managed=True, creation_id=catalog.random.token())
     if asked.location:
         entry = relocated(named, entry, asked.location.rstrip("/"))
     named.check_prefixes(entry.location)
@@ -109,7 +109,7 @@ async def register(call: Call) -> Answer:
     named.check_choice(location, call.namespace)
     named.check_prefixes(location)
     _check_home(version.location, location)
-    entry = Entry(kind, version.location, location, call.warehouse.is_owner)
+    entry = Entry(kind, version.location, location, call.warehouse.is_owner, call.catalog.random.token())
 
     async def add(transaction: Transaction[Entry]) -> Version:
         now, old = await named.within(transaction), entry
@@ -120,7 +120,13 @@ async def register(call: Call) -> Answer:
         transaction.put(
             named.path,
             replace(
-                entry, policy=old.policy, roles=old.roles, bindings=old.bindings, tags=old.tags, filters=old.filters
+                entry,
+                policy=old.policy,
+                roles=old.roles,
+                bindings=old.bindings,
+                creation_id=old.creation_id,
+                tags=old.tags,
+                filters=old.filters,
             ),
         )
         return version

@@ -36,7 +36,7 @@ class Refused(AmberioError):
 
 
 class Outdated(AmberioError):
-    """The store is at this change's position, or beyond: at `latest`. `copy` is its id for this very version, if any."""
+    """The store has reached this change's position, with `latest`. `copy` is its id for this very version, if any."""
 
     def __init__(self, text: str, latest: Stamp, copy: str | None) -> None:
         super().__init__(text)

@@ -16,7 +16,7 @@ from tracegen.scenario import ClusterShape
 from tracegen.systems.amberio.drills.drill import xml
 from tracegen.systems.amberio.drills.roles import AS_GUEST, AS_HOST
 from tracegen.systems.amberio.workload.native import WRITE_ID
-from tracegen.systems.amberio.workload.shapes import header
+from tracegen.systems.amberio.workload.shapes import OUTCOME, header
 
 VERSIONED: Final = versioning("Enabled")
 ENCRYPTED: Final = xml(
@@ -64,7 +64,7 @@ async def attempt_is_overtaken(site: Site) -> None:
     await site.put(source, *[path] * RECENT_WRITES_MAX, size_bytes=9)
     for method, target, body, headers in attempts:
         late = await site.ask(method, target, body, **headers)
-        expect(f"the outcome of a late {method} {target}", header(late, "x-amberio-outcome"), "unknown")
+        expect(f"the outcome of a late {method} {target}", header(late, OUTCOME), "unknown")
     await site.read(path)
 
 

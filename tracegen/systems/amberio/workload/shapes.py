@@ -14,6 +14,7 @@ from typing import Final
 from tracegen.backend.face import Answer
 from tracegen.history import ListedVersion, Outcome
 
+OUTCOME: Final = b"x-amberio-outcome"
 CONTENT_RANGE: Final = re.compile(r"bytes (\d+)-(\d+)/(\d+)")
 NO_RANGE: Final = re.compile(r"bytes \*/(\d+)")
 NOTE: Final = "x-amz-meta-note"
@@ -179,7 +180,7 @@ _EXPECTED: Final = frozenset({404, 409, 410, 412, 429, 503, 507})
 def refused(answer: Answer) -> Result:
     """An answer other than the requested result: either nothing was done, or the outcome is unknown."""
     if answer.status in _MAY_BE_DONE:
-        outcome = answer.headers.get(b"x-amberio-outcome", b"failed")
+        outcome = answer.headers.get(OUTCOME, b"failed")
         return Result(outcome="unknown" if outcome == b"unknown" else "failed", status=answer.status)
     if answer.status in _NOTHING_DONE:
         note = None if answer.status in _EXPECTED else _describe(answer, "")

@@ -1,0 +1,120 @@
+"""Replication between two node doubles: across restores, and with names that could leave the destination."""
+
+import asyncio
+import json
+from collections.abc import Mapping
+
+import pytest
+from hypothesis import example, given
+from hypothesis import strategies as st
+
+from impl.api.s3.api import OTHERS
+from impl.api.s3.jobs.courier import Body, Reply
+from impl.api.s3.jobs.messages import message
+from impl.api.s3.tests.face import BUCKET, Face
+from impl.archive.settings import ArchiveSettings
+from impl.config.rules import RuleSettings, Target
+from impl.errors import TargetUnavailable
+
+PATH = f"{BUCKET[1:]}/k"
+VERSIONED = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
+RULE = """<ReplicationConfiguration><Role>arn:aws:iam:::role/far</Role><Rule><Status>Enabled</Status><Prefix/>
+<Destination><Bucket>arn:aws:s3:::{}</Bucket></Destination></Rule></ReplicationConfiguration>"""
+TAGS = "<Tagging><TagSet><Tag><Key>n</Key><Value>{}</Value></Tag></TagSet></Tagging>"
+
+
+class Sites:
+    """Two clusters, and the courier between them, which keeps what it has `sent`."""
+
+    def __init__(self) -> None:
+        self.near, self.far = Face(rules=RuleSettings(targets=(Target("far", "s3", ("*",)),))), Face()
+        self.sent: list[tuple[str, str, str, bytes, Mapping[str, str]]] = []
+        self.loses_reply = False
+
+    async def open(self, destination: str = BUCKET[1:]) -> str | None:
+        for site in (self.near, self.far):
+            await site.request("PUT", BUCKET)
+            await site.request("PUT", BUCKET, "versioning", VERSIONED)
+        return (await self.near.request("PUT", BUCKET, "replication", RULE.format(destination).encode())).error
+
+    async def deliver(self, path: str = PATH) -> None:
+        dispatcher = self.near.api.jobs(self)._dispatcher
+        try:
+            await dispatcher._empty(path, "far")
+        except TargetUnavailable:
+            await dispatcher._empty(path, "far")
+
+    async def status(self, path: str = PATH) -> str:
+        return (await self.near.request("HEAD", f"/{path}")).headers["x-amz-replication-status"]
+
+    async def notify(self, target: Target, message: bytes) -> None:
+        raise NotImplementedError
+
+    async def request(self, target: Target, method: str, url: str, headers: Mapping[str, str], body: Body) -> Reply:
+        path, _, query = url.partition("?")
+        self.sent.append((method, path, query, b"".join([bytes(piece) async for piece in body.pieces()]), headers))
+        reply = await self.far.request(*self.sent[-1])
+        if self.loses_reply and reply.status < 300:
+            self.loses_reply = False
+            raise TargetUnavailable()
+        return Reply(reply.status, reply.headers, reply.body)
+
+
+@given(st.lists(st.tuples(st.sampled_from(["put", "delete", "restore"]), st.booleans()), max_size=8))
+@example([("put", False), ("put", True), ("restore", False), ("put", True), ("delete", True)])
+def test_each_version_arrives_once_and_in_order_though_generations_repeat(steps: list[tuple[str, bool]]) -> None:
+    async def story() -> None:
+        await (sites := Sites()).open()
+        near, backup, sizes, sequencers = sites.near, dict(sites.near.node.heads), [], []
+        for number, (step, sites.loses_reply) in enumerate(steps, 1):
+            near.node.now_ms += 1
+            if step == "restore":
+                near.node.heads, sites.sent = dict(backup), []
+                continue
+            sizes.append(number if step == "put" else 0)
+            await near.request(step.upper(), f"/{PATH}", body=bytes(sizes[-1]))
+            (entry,) = await near.api.buckets.writers.outboxes.update(PATH)
+            event = json.loads(message(PATH, entry, entry.deliveries[0], ""))["Records"][0]
+            sequencers.append(event["s3"]["object"]["sequencer"])
+            if step == "put":
+                await near.request("PUT", f"/{PATH}", "tagging", TAGS.format(number).encode())
+            await sites.deliver()
+            for late in sites.sent:
+                await sites.far.request(*late)
+            assert [version.size_bytes for version in sites.far.node.heads[PATH].versions] == sizes
+            assert step == "delete" or await sites.status() == "COMPLETED"
+        assert sequencers == sorted(set(sequencers))
+
+    asyncio.run(story())
+
+
+def test_a_restored_destination_does_not_amend_another_version_with_the_same_id() -> None:
+    async def story() -> None:
+        await (sites := Sites()).open()
+        await sites.near.request("PUT", f"/{PATH}")
+        await sites.deliver()
+        del sites.far.node.heads[PATH]
+        await sites.far.request("PUT", f"/{PATH}", body=b"another")
+        await sites.near.request("PUT", f"/{PATH}", "tagging", TAGS.format(1).encode())
+        await sites.deliver()
+        assert (sites.far.node.heads[PATH].generation, await sites.status()) == (1, "FAILED")
+
+    asyncio.run(story())
+
+
+@pytest.mark.parametrize("name", [start.split("/")[1] for start in OTHERS])
+def test_no_other_api_can_be_a_destination(name: str) -> None:
+    assert asyncio.run(Sites().open(name)) == "InvalidBucketName"
+
+
+@pytest.mark.parametrize("key", ["../x", "a/../../iceberg/v1/x", "a//../../x", "..\\x", "a/..", ".", "/"])
+def test_no_request_is_signed_for_a_key_that_could_leave_its_bucket(key: str) -> None:
+    async def story() -> None:
+        await (sites := Sites()).open()
+        await sites.near.request("PUT", f"/{path}")
+        await sites.deliver(path)
+        assert (sites.sent, await sites.status(path)) == ([], "FAILED")
+
+    path = f"{BUCKET[1:]}/{key}"
+    asyncio.run(story())
+    assert ArchiveSettings("s3").can_hold(path) == (".." not in key)
