@@ -467,6 +467,7 @@ class SimNode:
         self, now: _Incarnation, running: Running, number: int, request: Request, transfer: Transfer
     ) -> None:
         asked = now.asked[number]
+        request.received_ms = self.clock.now_ms()
         answer = await answer_to(request, self._operation(now, request))
         running.flush()  # events must be written before the answer that depends on them
         content = answer.body
