@@ -24,7 +24,7 @@ from impl.access.denials import Denied
 from impl.access.errors import AccessDenied, InvalidRequest
 from impl.access.evaluator import Protection, Verdict, evaluate
 from impl.access.iam.bindings import bound
-from impl.access.policy import AccessRequest, Decision, Policy, or_deny_all, parse
+from impl.access.policy import AccessRequest, Decision, Policy, parse
 from impl.access.policy.conditions import VALUE_CHARS_MAX, Condition
 from impl.access.policy.statements import SILENT
 from impl.access.policy_conditions import Context, RequestProperties, context, of_tags
@@ -97,8 +97,7 @@ class Authorizer:
         self._is_own = self._principal.account == bucket.owner != ""
         self._policy: Policy | None = None
         if bucket.documents.policy and not may_all:
-            self._policy = or_deny_all(parse, bucket.documents.policy.encode(), bucket.name)
-            self._policy = bound(self._policy, bucket.documents.policy_bindings)
+            self._policy = bound(parse, bucket.documents.policy.encode(), bucket.name, bucket.documents.policy_bindings)
 
     def may(
         self, action: str, key: str | None = None, version_id: str | None = None, if_match: str | None = None

@@ -1,6 +1,6 @@
 """The handshake in which two nodes authenticate each other, before a link carries any frame. No I/O.
 
-    dialler  -> GET /internal/v1/rpc, Upgrade: amberio-rpc/5, its Hello and a proof
+    dialler  -> GET /internal/v1/rpc, Upgrade: amberio-rpc/6, its Hello and a proof
     answerer -> 101, its own Hello and a proof over both
     dialler  -> an empty record, sealed with the session's key; only now does the answerer trust it
 
@@ -25,7 +25,7 @@ from impl.cluster.secret import Secret
 from impl.errors import Unauthorised
 
 TARGET: Final = "/internal/v1/rpc"
-PROTOCOL: Final = "amberio-rpc/5"
+PROTOCOL: Final = "amberio-rpc/6"
 HELLO: Final = b"x-amberio-hello"
 PROOF: Final = b"x-amberio-proof"
 REFUSAL: Final = b"x-amberio-refusal"

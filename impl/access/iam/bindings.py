@@ -6,7 +6,6 @@ stay with the name, and so also apply to a later one.
 
 import re
 from collections.abc import Awaitable, Callable
-from functools import lru_cache
 from typing import Final
 
 from msgspec.structs import replace
@@ -14,8 +13,10 @@ from msgspec.structs import replace
 from impl.access.errors import MalformedPolicy
 from impl.access.iam.account import Account
 from impl.access.iam.records import Role, User
+from impl.access.policy.parser import Text, or_deny_all
 from impl.access.policy.statements import ALLOW, Policy, Statement
 from impl.access.principal import Bindings, bound_name
+from impl.memoize import memoize
 
 FindAccount = Callable[[str], Awaitable[Account | None]]
 """Returns the account with an id; None if the cluster has none."""
@@ -43,9 +44,10 @@ async def bind(policy: Policy, find_account: FindAccount) -> Bindings:
     return tuple(bindings)
 
 
-@lru_cache(maxsize=256)
-def bound(policy: Policy, bindings: Bindings) -> Policy:
-    """The policy to evaluate: it grants only to the users and roles that had their ARNs when it was put."""
+@memoize()
+def bound(parser: Callable[[Text, str], Policy], document: Text, name: str, bindings: Bindings) -> Policy:
+    """Like `or_deny_all`; but the policy grants only to the users and roles that had their ARNs when it was put."""
+    policy = or_deny_all(parser, document, name)
     if not bindings:
         return policy
     names = {arn: bound_name(arn, unique_id) for arn, unique_id in bindings}
@@ -53,7 +55,7 @@ def bound(policy: Policy, bindings: Bindings) -> Policy:
     def narrowed(statement: Statement) -> Statement:
         if statement.principals is None or not _grantees(statement):
             return statement
-        grantees = frozenset(names.get(name, name) for name in statement.principals.names)
+        grantees = frozenset(names.get(each, each) for each in statement.principals.names)
         return replace(statement, principals=replace(statement.principals, names=grantees))
 
     return Policy(policy.label, map(narrowed, policy.statements), policy.size_bytes)

@@ -25,7 +25,7 @@ from impl.access.iam.errors import (
 from impl.access.iam.principals import named_session
 from impl.access.iam.records import ManagedPolicy, Role
 from impl.access.iam.sessions import Reference, Session, SessionPolicies
-from impl.access.policy import or_deny_all, parse_trust
+from impl.access.policy import parse_trust
 from impl.access.policy_conditions import Context, of_requested_tags
 from impl.access.principal import Principal
 from impl.api.iam.call import Call, check_quota, keys_of_entity, requested_tags
@@ -164,8 +164,7 @@ def _trusting(call: Call, account: Account, caller: Principal, more: Context, se
     """The requested role, if the caller may assume it for this session. A role that does not exist trusts nobody."""
     arn = call.parameters.text("RoleArn")
     role = account.at(Role, arn)
-    trust = None if role is None else or_deny_all(parse_trust, role.trust, "the role's trust policy")
-    trust = bound(trust, role.trust_bindings) if role and trust else None
+    trust = None if role is None else bound(parse_trust, role.trust, "the role's trust policy", role.trust_bindings)
     source = session.context.get(SOURCE_IDENTITY, ())
     known = {
         **keys_of_entity(role),

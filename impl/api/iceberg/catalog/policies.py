@@ -7,7 +7,7 @@ import msgspec
 from msgspec.structs import replace
 
 from impl.access.iam.bindings import bound
-from impl.access.policy import Policy, or_deny_all
+from impl.access.policy import Policy
 from impl.access.policy.parser import parse_attached
 from impl.access.principal import Bindings
 from impl.api.iceberg.catalog.entries import Entry, Name, dotted, slashed
@@ -66,6 +66,6 @@ def combined(applying: tuple[tuple[str, str, Bindings], ...]) -> Policy | None:
     statements = [
         replace(statement, label=f"{statement.label} (on {level})")
         for level, document, bindings in applying
-        for statement in bound(or_deny_all(parse, document, level), bindings).statements
+        for statement in bound(parse, document, level, bindings).statements
     ]
     return Policy("the catalog's policies", statements) if statements else None
