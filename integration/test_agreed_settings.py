@@ -79,6 +79,8 @@ MAY_DIFFER = {
         s3: region domains website_domains credentials_file simple_keys enabled anonymous customer_keys_without_tls
         s3: signature_v2 part_bytes_min
         grpc: enabled
+        catalog: enabled
+        sharing: enabled
         native: anonymous
         access: trusted_proxies oidc_issuers
         monitoring: anonymous
@@ -91,6 +93,7 @@ MAY_DIFFER = {
         limits: header_bytes_max request_line_bytes_max object_bytes_max connections_max connections_per_address_max
         limits: requests_max idle_s header_s body_stall_s write_stall_s slow_bytes_min unread_bytes_max lame_duck_s
         limits: drain_s request_s cache_bytes uploads_bytes_max downloads_bytes_max
+        limits: documents_bytes_max worker_bytes_max worker_s workers_max
         healing: enabled every_s parts_every_s parts_grace_s scrub_bytes_per_s scrub_row_bytes_per_s
         healing: tombstones_every_s
         bodies: repair_bytes_per_s
