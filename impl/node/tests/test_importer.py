@@ -169,3 +169,10 @@ def test_an_object_is_found_if_the_import_ends_while_its_head_is_read() -> None:
     tier = Tier(cast(Archive, Bucket()), ArchiveSettings(kind="s3", mode="write_back"))
     importer = importer_of(Overtaken(), tier, PAGE_SIZE)
     assert asyncio.run(importer.look_for(KEYS[0])) is not None
+
+
+def test_a_prefix_of_the_archive_is_taken_until_the_import_is_done() -> None:
+    """Or a tenant could create a bucket over objects that have yet to arrive."""
+    tier = Tier(cast(Archive, Bucket()), ArchiveSettings(kind="s3", mode="write_back"))
+    importers = importer_of(Cluster(), tier, PAGE_SIZE), asyncio.run(imported(Cluster(), Bucket()))
+    assert [asyncio.run(importer.may_add(KEYS[0])) for importer in importers] == [True, False]

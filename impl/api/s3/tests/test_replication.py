@@ -7,7 +7,9 @@ from collections.abc import Mapping
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
+from impl.api.bucket_registers import change_bucket
 from impl.api.s3.api import OTHERS
 from impl.api.s3.jobs.courier import Body, Reply
 from impl.api.s3.jobs.messages import message
@@ -98,6 +100,17 @@ def test_a_restored_destination_does_not_amend_another_version_with_the_same_id(
         await sites.near.request("PUT", f"/{PATH}", "tagging", TAGS.format(1).encode())
         await sites.deliver()
         assert (sites.far.node.heads[PATH].generation, await sites.status()) == (1, "FAILED")
+
+    asyncio.run(story())
+
+
+def test_the_outbox_of_a_former_owner_is_not_delivered_by_the_rules_of_the_next() -> None:
+    async def story() -> None:
+        await (sites := Sites()).open()
+        await sites.near.request("PUT", f"/{PATH}")
+        await change_bucket(sites.near.node, BUCKET[1:], lambda old: replace(old, owner="next", creation_id="2"), "2")
+        await sites.deliver()
+        assert sites.sent == []
 
     asyncio.run(story())
 
