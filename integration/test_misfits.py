@@ -45,9 +45,10 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Misfits]:
 
 
 def refusals(nodes: Nodes, node: str) -> list[dict[str, str]]:
-    """The refused links in a node's log."""
+    """The refused links in a node's log, except handshakes that a starting node abandoned."""
     lines = [json.loads(line) for line in nodes.log(node).splitlines() if line.startswith("{")]
-    return [line for line in lines if line["event"] in ("refused a link", "cannot link to a node")]
+    refused = (line for line in lines if line["event"] in ("refused a link", "cannot link to a node"))
+    return [line for line in refused if line["reason"] != "silence"]
 
 
 def test_a_node_with_another_secret_is_not_healthy_and_says_why(nodes: Misfits) -> None:

@@ -175,4 +175,4 @@ def test_a_prefix_of_the_archive_is_taken_until_the_import_is_done() -> None:
     """Or a tenant could create a bucket over objects that have yet to arrive."""
     tier = Tier(cast(Archive, Bucket()), ArchiveSettings(kind="s3", mode="write_back"))
     importers = importer_of(Cluster(), tier, PAGE_SIZE), asyncio.run(imported(Cluster(), Bucket()))
-    assert [asyncio.run(importer.may_add(KEYS[0])) for importer in importers] == [True, False]
+    assert [asyncio.run(importer.may_import(KEYS[0])) for importer in importers] == [True, False]
