@@ -15,7 +15,9 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from impl.access.arns import iam_arn
 from impl.access.bucket import Documents
+from impl.access.tests.policies import S3, document
 from impl.api.admin.configuration import Backup
 from integration.bucket_properties import BUCKET, LOGS, PROPERTIES, node_with_targets
 from integration.cluster import running, wait_until
@@ -225,6 +227,8 @@ def test_a_rebuilt_bucket_grants_nothing_until_all_its_settings_are_restored(tmp
             getattr(s3, f"put_{each.name.replace('-', '_')}")(Bucket=BUCKET, **{option: each.value(2)})
         nodes.json("buckets", "quota", BUCKET, "--objects", 9)
         nodes.user("saved", ["s3:GetObject"], ["*"], by="alice")
+        grant = {"Effect": "Allow", "Principal": {"AWS": iam_arn("alice", "user/saved")}, "Action": "s3:GetObject"}
+        s3.put_bucket_policy(Bucket=BUCKET, Policy=document(grant | {"Resource": f"{S3}{BUCKET}/*"}))
         nodes.request("PUT /logged")
         nodes.await_shipped()
         before = buckets_of(nodes)
