@@ -158,7 +158,7 @@ def test_hidden_buckets_keep_their_keys_uploads_and_owners(tmp_path: Path) -> No
             s3.upload_part(**uploads[bucket], PartNumber=1, Body=BODY)
 
         nodes.restart(logged=("second",), secrets=(NEW, OLD))
-        nodes.json("encryption", "rotate")
+        assert nodes.json("encryption", "rotate")["keys"][1]["state"] == "needed for history"
         assert all("log.buckets hides" in nodes.amberio("tenants", "delete", name).err for name in uploads)
         assert nodes.amberio("backup", "config", tmp_path / "backup.json").err.count("is hidden") == 2
         wait_until(lambda: b"gc_looks_total 0" not in nodes.request("GET /_metrics").body)
@@ -244,3 +244,8 @@ def test_a_rebuilt_bucket_grants_nothing_until_all_its_settings_are_restored(tmp
         assert buckets_of(nodes) == before
         assert readable() == {(who, f"/{LOGS}/public") for who in ("anonymous", "bob")}
         assert set(nodes.json("restore", "config", backup).values()) == {"same"}
+
+        s3.put_object_acl(Bucket=LOGS, Key="public", ACL="private")
+        nodes.rebuild()
+        nodes.json("restore", "config", backup)
+        assert not readable(), "an imported object that was made private stays so"

@@ -46,17 +46,18 @@ class Registers(Protocol):
 
 
 State = Literal["active", "retiring", "retired", "abandoned"]
-"""Only an active key may seal, and none becomes active again. Nothing needs a retired one any more.
+"""Only an active key may seal, and none becomes active again. No current data needs a retired one.
 
 Data may need an abandoned one, but nodes do without it. If it is found again, a rotation retires it.
 """
 
 
 class Use(msgspec.Struct, frozen=True):
-    """The canary's record of a key."""
+    """The canary's record of a key. `retired_ms` is when it was retired, by the cluster's time."""
 
     name: str
     state: State = "active"
+    retired_ms: int = 0
 
 
 Canary = dict[str, Use]

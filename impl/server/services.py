@@ -137,7 +137,7 @@ class Services:
             BucketsAdmin(node.node, quotas, random),
             ConfigurationAdmin(node.node, cluster_keys, random),
             durability,
-            EncryptionAdmin(rotation),
+            EncryptionAdmin(rotation, clock, 0 if log is None else settings.log.retention_s),
             LifecycleAdmin(s3.buckets),
             LogAdmin(node.node, log, s3.buckets, rotation),
             lakehouse.admin,

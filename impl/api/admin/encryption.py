@@ -6,7 +6,10 @@ import msgspec
 
 from impl.api.admin.endpoints import endpoint
 from impl.api.encryption.rotation import Rotation
-from impl.keys.cluster_keys import State
+from impl.doors import Clock
+from impl.keys.cluster_keys import State, Use
+
+ShownState = State | Literal["unused", "needed for history"]
 
 
 class MasterKeyStatus(msgspec.Struct, frozen=True):
@@ -14,7 +17,7 @@ class MasterKeyStatus(msgspec.Struct, frozen=True):
 
     key_id: str
     name: str
-    state: State | Literal["unused"]
+    state: ShownState
     here: Literal["encrypts", "decrypts", "absent"]
 
 
@@ -37,9 +40,11 @@ class LostKey(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class EncryptionAdmin:
-    """Master keys."""
+    """Master keys. `history_s` is how long the past of logged buckets stays readable; 0 without a log."""
 
-    def __init__(self, rotation: Rotation) -> None:
+    def __init__(self, rotation: Rotation, clock: Clock, history_s: float) -> None:
+        self._clock = clock
+        self._history_s = history_s
         self._rotation = rotation
 
     @endpoint("GET", "/encryption/keys", "ListMasterKeys")
@@ -51,13 +56,13 @@ class EncryptionAdmin:
             MasterKeyStatus(
                 key_id,
                 key.name,
-                canary[key_id].state if key_id in canary else "unused",
+                self._state(canary[key_id]) if key_id in canary else "unused",
                 "encrypts" if key is ours.current[key.name] else "decrypts",
             )
             for key_id, key in ours.by_id.items()
         ]
         absent = {key_id: use for key_id, use in canary.items() if key_id not in ours.by_id}
-        listed += [MasterKeyStatus(key_id, use.name, use.state, "absent") for key_id, use in absent.items()]
+        listed += [MasterKeyStatus(key_id, use.name, self._state(use), "absent") for key_id, use in absent.items()]
         obstacles = self._rotation.obstacles if any(key.state == "retiring" for key in listed) else []
         return MasterKeyList(listed, cluster.missing(canary), self._rotation.resealed, obstacles)
 
@@ -72,3 +77,8 @@ class EncryptionAdmin:
         """Go on without a lost key. What it encrypted stays unreadable until it is configured again."""
         await self._rotation.abandon(asked.key_id)
         return await self.keys()
+
+    def _state(self, use: Use) -> ShownState:
+        """A log's entries cannot be resealed, so they need a retired key until they expire."""
+        is_in_log = self._history_s and self._clock.now_ms() < use.retired_ms + 1000 * self._history_s
+        return "needed for history" if is_in_log else use.state

@@ -217,7 +217,8 @@ class Rotation(Collector):
             lines.append("more paths have failed; the node's log names them (`not resealed`)")
         if not lines:
             await self._node.await_log_shipped()
-            await self.keys.change_canary(lambda canary: _moved(canary, key_ids, "retired"))
+            now_ms = self._node.quorum_time().latest_ms
+            await self.keys.change_canary(lambda canary: _moved(canary, key_ids, "retired", now_ms))
             log.info("master keys retired", key_ids=", ".join(key_ids))
         return lines
 
@@ -293,5 +294,5 @@ def _sealed_by(key_ids: Collection[str], path: str, attributes: Attributes) -> A
     return tuple(pair for pair in sealed_in(path, attributes) if not key_ids_in(*pair).isdisjoint(key_ids))
 
 
-def _moved(canary: Canary, key_ids: Collection[str], state: State) -> Canary:
-    return canary | {key_id: Use(canary[key_id].name, state) for key_id in key_ids}
+def _moved(canary: Canary, key_ids: Collection[str], state: State, retired_ms: int = 0) -> Canary:
+    return canary | {key_id: Use(canary[key_id].name, state, retired_ms) for key_id in key_ids}

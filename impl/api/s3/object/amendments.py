@@ -77,6 +77,10 @@ class Amendments:
                 head = await self._objects.head(call)
                 attributes = change(head.attributes)
                 await self._check_room(call.path, head.attributes, attributes)
+                if head.is_imported and metadata.acl_of(head.attributes) not in (PRIVATE, metadata.acl_of(attributes)):
+                    # An imported object is never shipped, so a rebuild would import the ACL that is now withdrawn.
+                    await self._buckets.writers.node.restore(call.path)
+                    continue
                 written = await self._buckets.writer(call).amend(
                     call.path,
                     condition=Condition("generation_is", generation=head.generation),
