@@ -210,3 +210,15 @@ async def test_a_forged_metadata_log_has_no_other_file_deleted(lake: Lake) -> No
     await lake.put(loaded["metadata-location"][5:], json.dumps(loaded["metadata"]).encode())
     assert rows not in str(await lake.ok(f"POST {T}", setting(a="b")))
     assert lake.content(rows)
+
+
+@story
+async def test_a_renamed_user_keeps_its_denials_and_its_data_filter(lake: Lake) -> None:
+    ann = await lake.user("ann", allow("iceberg:*"))
+    denial = {"Effect": "Deny", "Principal": {"AWS": arn("user/ann")}, "Action": "iceberg:GetTags", "Resource": "*"}
+    await lake.ok("PUT catalog/storage-key")
+    await lake.ok(f"PUT {T}/policy", {"policy": {"Statement": [denial]}})
+    await lake.ok(f"POST {T}/data-filters", {"principals": [arn("user/ann")], "row-filter": "n = 1"})
+    await lake.call(OWNER, "UpdateUser", UserName="ann", NewUserName="anna", NewPath="/moved/")
+    assert await lake.status(f"GET {T}/tags", None, ann) == 403
+    assert "/_filtered/" in (await lake.ok(f"GET {T}", None, ann))["metadata-location"]

@@ -174,7 +174,11 @@ def account_of_the_keys_file(root: Caller) -> Probes:
     root.ok("PUT /granted")
     root.ok("PUT /granted?policy", granting("reader", "s3:*", Resource="arn:aws:s3:::granted/*"))
     root.iam("CreateRole", RoleName="granted", AssumeRolePolicyDocument=granting("trusted", "sts:AssumeRole"))
-    yield {"unused name": root.can_iam("CreateTenant", TenantName="unused")}
+    root.iam("CreateRole", RoleName="early", AssumeRolePolicyDocument=granting("awaited", "sts:AssumeRole"))
+    yield {
+        "unused name": root.can_iam("CreateTenant", TenantName="unused"),
+        "accepted grants": root.can_iam("CreateTenant", TenantName="awaited", AcceptGrants="true"),
+    }
     yield {name: root.can_iam("CreateTenant", TenantName=name) for name in ("reader", "trusted")}
 
 

@@ -1,7 +1,7 @@
 """Binds the users and roles that a resource's policy names to their unique ids, when the policy is put.
 
 So a later user or role of the same name gains nothing (IAM User Guide, "AWS JSON policy elements: Principal"). Denials
-stay with the name, and so also apply to a later one.
+apply to both: to a later one of the name, and to the same one under another name.
 """
 
 import re
@@ -27,20 +27,23 @@ _ENTITY: Final = re.compile(r"arn:aws:(?:iam|sts)::([0-9]{12}):(user|role|assume
 async def bind(policy: Policy, find_account: FindAccount) -> Bindings:
     """The bindings to store with a policy. An ARN in an account that the cluster does not have is bound to nobody.
 
-    Raises MalformedPolicy for a user or role that does not exist, and the errors of reads.
+    Raises MalformedPolicy for a grant to a user or role that does not exist, and the errors of reads.
     """
+    granted = {name for statement in policy.statements for name in _grantees(statement)}
+    named = {name for statement in policy.statements if statement.principals for name in statement.principals.names}
     bindings = []
-    for arn in sorted({name for statement in policy.statements for name in _grantees(statement)}):
-        if (named := _ENTITY.fullmatch(arn)) is None:
+    for arn in sorted(named):
+        if (parts := _ENTITY.fullmatch(arn)) is None or (parts[2] == "assumed-role" and arn not in granted):
             continue
-        if (account := await find_account(named[1])) is None:
+        if (account := await find_account(parts[1])) is None:
             bindings.append((arn, ""))
             continue
-        is_session = named[2] == "assumed-role"
-        entity = account.find(Role, named[3]) if is_session else account.at(User, arn) or account.at(Role, arn)
-        if entity is None:
+        is_session = parts[2] == "assumed-role"
+        entity = account.find(Role, parts[3]) if is_session else account.at(User, arn) or account.at(Role, arn)
+        if entity is not None:
+            bindings.append((arn, entity.unique_id))
+        elif arn in granted:
             raise MalformedPolicy(f"Invalid principal in policy: {arn[:200]} does not exist; create it first")
-        bindings.append((arn, entity.unique_id))
     return tuple(bindings)
 
 
@@ -52,13 +55,16 @@ def bound(parser: Callable[[Text, str], Policy], document: Text, name: str, bind
         return policy
     names = {arn: bound_name(arn, unique_id) for arn, unique_id in bindings}
 
-    def narrowed(statement: Statement) -> Statement:
-        if statement.principals is None or not _grantees(statement):
+    def rebound(statement: Statement) -> Statement:
+        if (principals := statement.principals) is None:
             return statement
-        grantees = frozenset(names.get(each, each) for each in statement.principals.names)
-        return replace(statement, principals=replace(statement.principals, names=grantees))
+        if _grantees(statement):
+            meant = frozenset(names.get(each, each) for each in principals.names)
+        else:
+            meant = principals.names | {id_ for arn, id_ in bindings if arn in principals.names and ":user/" in arn}
+        return replace(statement, principals=replace(principals, names=meant))
 
-    return Policy(policy.label, map(narrowed, policy.statements), policy.size_bytes)
+    return Policy(policy.label, map(rebound, policy.statements), policy.size_bytes)
 
 
 def _grantees(statement: Statement) -> frozenset[str]:

@@ -37,8 +37,12 @@ class Tenants:
             raise EntityAlreadyExists(
                 f"A deleted tenant was named {name}, and grants may still name it; use another name."
             )
-        if left := "IAM records" if call.account.records else await self._reference_to(name):
-            raise EntityAlreadyExists(f"A former account named {name} has left {left}; use another name.")
+        if call.account.records:
+            raise EntityAlreadyExists(f"A former account named {name} has left IAM records; use another name.")
+        if not call.parameters.flag("AcceptGrants") and (rights := await self._reference_to(name)):
+            raise EntityAlreadyExists(
+                f"The name {name} has {rights}, perhaps of a former account; use another name, or --accept-grants."
+            )
         tenant = Tenant(name=name, created_s=call.now_s)
         call.put(tenant)
         return {"Tenant": _shape(tenant), **keys.add(call, None)}

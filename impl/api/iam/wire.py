@@ -40,7 +40,7 @@ _FORMS: Final = {
         "Scope": "All|AWS|Local",
         "EntityFilter Filter": "User|Role|Group|LocalManagedPolicy|AWSManagedPolicy",
         "PolicyUsageFilter": "PermissionsPolicy|PermissionsBoundary",
-        "OnlyAttached SetAsDefault": "true|false",
+        "AcceptGrants OnlyAttached SetAsDefault": "true|false",
         "ThumbprintList": "[0-9A-Fa-f]{40}",
         "ClientID ClientIDList Url": "[!-~]{1,255}",
         "ActionNames": "[!-~]{3,128}",

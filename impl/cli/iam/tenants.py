@@ -1,5 +1,9 @@
 """`amberio tenants`."""
 
+from typing import Annotated
+
+import typer
+
 from impl.cli.declaring import command, group
 from impl.cli.iam.client import Iam, exports, listing
 from impl.cli.session import Session
@@ -15,9 +19,15 @@ def list_all(session: Session) -> None:
 
 
 @command(app, "tenants create acme")
-def create(session: Session, name: str) -> None:
+def create(
+    session: Session,
+    name: str,
+    accept_grants: Annotated[
+        bool, typer.Option("--accept-grants", help="Even if buckets or policies name it already.")
+    ] = False,
+) -> None:
     """Create a tenant, and print its first key, which may do everything in its account."""
-    made = Iam(session).call("CreateTenant", TenantName=name)
+    made = Iam(session).call("CreateTenant", TenantName=name, AcceptGrants=str(accept_grants).lower())
     about = f"# {name} is the account {made['Tenant']['AccountId']}. The secret is not shown again."
     session.show(made, about, exports(made["AccessKey"]))
 

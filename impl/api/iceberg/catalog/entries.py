@@ -30,6 +30,7 @@ class DataFilter(Document, frozen=True):
     """These principals see only these `columns`, of the rows that match.
 
     `field_ids` are those of all columns when the filter was made: a name must not come to mean another column.
+    `principal_ids` are the unique ids of the users that it names, so that a rename does not lift it.
     """
 
     id: str
@@ -37,6 +38,7 @@ class DataFilter(Document, frozen=True):
     columns: tuple[str, ...]
     row_filter: str
     field_ids: dict[str, int]
+    principal_ids: tuple[str, ...] = ()
 
 
 class Plan(Document, frozen=True):

@@ -43,10 +43,10 @@ def parse(document: str, label: str, warehouse: str = "") -> Policy:
     return parse_attached(document, label, ARN + warehouse, [f"iceberg:{action}" for action in S3_ACTION])
 
 
-def of_role(role: str, principals: Sequence[str]) -> str:
+def of_role(role: str, principals: Sequence[str], effect: str = "Allow") -> str:
     """The policy that a role binding stands for."""
     actions = [f"iceberg:{action}" for action in ROLES[role]]
-    statement = {"Sid": role, "Effect": "Allow", "Principal": {"AWS": principals}, "Action": actions, "Resource": "*"}
+    statement = {"Sid": role, "Effect": effect, "Principal": {"AWS": principals}, "Action": actions, "Resource": "*"}
     return msgspec.json.encode({"Statement": [statement]}).decode()
 
 

@@ -94,7 +94,9 @@ class Resource:
             return ()
         principal = self.warehouse.identity.principal
         names = {"*", *principal.names, *principal.account_names}
-        return tuple(each for each in self.found.filters if not names.isdisjoint(each.principals))
+        return tuple(
+            each for each in self.found.filters if not names.isdisjoint((*each.principals, *each.principal_ids))
+        )
 
     def decide(self, action: str) -> Verdict:
         """Rules 1 to 3. The owner can always replace a policy, so that none locks a warehouse for ever."""

@@ -186,7 +186,7 @@ async def put_encryption_policy(call: Call) -> Answer:
 async def create_data_filter(call: Call) -> Answer:
     """Hide rows or columns from some principals. Columns that are added later are hidden, too."""
     table, asked = (await call.resource()).require("PutDataFilter"), call.body(_Filter)
-    policies.parse(policies.of_role("TableReader", asked.principals), "the filter")
+    denial = policies.parse(policies.of_role("TableReader", asked.principals, "Deny"), "the filter")
     if group := next((name for name in asked.principals if ":group/" in name), None):
         raise CatalogError(f"{group[:200]} is a group, which is not a principal; name its users, or their account")
     file = await table.metadata_file()
@@ -197,7 +197,8 @@ async def create_data_filter(call: Call) -> Answer:
     if not columns or not {*allowed, *excluded} <= set(names):
         raise CatalogError(f"a filter must leave a column, and name only these: {', '.join(names)[:500]}")
     whom = tuple(map(normalised, asked.principals))
-    new = DataFilter(call.catalog.random.token()[:16], whom, columns, asked.row_filter, ids)
+    unique_ids = tuple(id_ for _, id_ in await bind(denial, call.catalog.directory.stored_account) if id_)
+    new = DataFilter(call.catalog.random.token()[:16], whom, columns, asked.row_filter, ids, unique_ids)
 
     def added(entry: Entry) -> Entry:
         if len(entry.filters) >= FILTERS_MAX:
