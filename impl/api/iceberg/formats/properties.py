@@ -14,6 +14,8 @@ DELETE_AFTER_COMMIT: Final = "write.metadata.delete-after-commit.enabled"
 SNAPSHOT_AGE: Final = "history.expire.max-snapshot-age-ms"
 SNAPSHOTS_KEPT: Final = "history.expire.min-snapshots-to-keep"
 REF_AGE: Final = "history.expire.max-ref-age-ms"
+DELETED_MAX: Final = 200
+"""Metadata files that one commit deletes. Any others are orphans, for maintenance."""
 _COUNTS: Final = (SNAPSHOT_AGE, SNAPSHOTS_KEPT, REF_AGE, "write.metadata.previous-versions-max")
 _FORMS: Final = {
     **dict.fromkeys((DELETE_AFTER_COMMIT, "gc.enabled", rebase.PROPERTY), ("(?i)true|false", "true or false")),
@@ -46,8 +48,8 @@ def obsolete_files(base: Json, metadata: Json) -> list[str]:
     if not is_true(metadata, DELETE_AFTER_COMMIT, False):
         return []
     before, after = ({each["metadata-file"] for each in one.get("metadata-log", ())} for one in (base, metadata))
-    own = re.compile(rf"{re.escape(metadata['location'].rstrip('/'))}/metadata/[^/]+\.metadata\.json")
-    return sorted(filter(own.fullmatch, before - after))
+    own = re.compile(rf"{re.escape(metadata['location'].rstrip('/'))}/metadata/[^/]{{1,200}}\.metadata\.json")
+    return sorted(filter(own.fullmatch, before - after))[:DELETED_MAX]
 
 
 def expired_refs(metadata: Json, now_ms: int) -> list[str]:

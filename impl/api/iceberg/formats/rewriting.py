@@ -9,7 +9,7 @@ from typing import Final
 import pyarrow
 from pyiceberg.expressions import And, BooleanExpression, parser
 from pyiceberg.expressions.visitors import bind
-from pyiceberg.io.pyarrow import ArrowScan, write_file
+from pyiceberg.io.pyarrow import ArrowScan, _read_all_delete_files, write_file
 from pyiceberg.manifest import DataFile, ManifestEntry, ManifestFile, write_manifest, write_manifest_list
 from pyiceberg.schema import Schema
 from pyiceberg.table import FileScanTask, WriteTask
@@ -25,8 +25,8 @@ from impl.api.iceberg.formats.tables import Change, Json, as_json, committed, re
 
 GROUP_BYTES_MAX: Final = 32 * 1024 * 1024
 """How much Parquet is merged into one file, by the sizes that manifests claim."""
-ROWS_BYTES_MAX: Final = 64 * 1024 * 1024
-"""No further file is read while so many bytes of rows are in memory."""
+ROWS_BYTES_MAX: Final = 48 * 1024 * 1024
+"""Rows are written out once so many bytes of them are in memory."""
 REWRITTEN_BYTES_MAX: Final = 1024 * 1024 * 1024
 """For one compaction, or one filtered copy."""
 _OF_DATA_FILE: Final = (
@@ -111,14 +111,18 @@ def _packed(tasks: Sequence[FileScanTask]) -> Iterator[list[FileScanTask]]:
 
 
 def _decoded(scan: ArrowScan, tasks: list[FileScanTask]) -> Iterator[pyarrow.Table]:
+    """The rows, about ROWS_BYTES_MAX at a time. The public methods of a scan would decode a whole file at once."""
     held, held_bytes = [], 0
-    for task in tasks:
-        if rows := scan.to_table([task]):
-            held.append(rows)
-            held_bytes += rows.nbytes
-        if held and (held_bytes >= ROWS_BYTES_MAX or task is tasks[-1]):
+    for batch in filter(
+        len, scan._record_batches_from_scan_tasks_and_deletes(tasks, _read_all_delete_files(scan._io, tasks))
+    ):
+        held.append(pyarrow.Table.from_batches([batch]))
+        held_bytes += batch.nbytes
+        if held_bytes >= ROWS_BYTES_MAX:
             yield pyarrow.concat_tables(held, promote_options="permissive")
             held, held_bytes = [], 0
+    if held:
+        yield pyarrow.concat_tables(held, promote_options="permissive")
 
 
 def _rewrite(scan: ArrowScan, tasks: list[FileScanTask], into: Table, partition: Record) -> Iterator[DataFile]:

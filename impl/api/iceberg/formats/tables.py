@@ -106,9 +106,10 @@ def created(body: Json, location: str, unique: uuid.UUID, now_ms: int) -> Json:
 def committed(change: Change, base: Json, base_location: str, now_ms: int) -> Json:
     """The metadata after a commit; `base` is empty for a new table. Raises CommitFailed, CatalogError."""
     with refusing("Cannot apply the commit"):
-        named = {update.get("snapshot-id") for update in change.updates} | _removed(change)
-        before = parsed(with_snapshots(base, named)) if base else None
-        asked = {"requirements": change.requirements, "updates": _normalised(change, base)}
+        with_statistics = _removed(change) & {each["snapshot-id"] for each in base.get("statistics", ())}
+        concerned = with_snapshots(base, {update.get("snapshot-id") for update in change.updates} | with_statistics)
+        before = parsed(concerned) if base else None
+        asked = {"requirements": change.requirements, "updates": _normalised(change, concerned)}
         request = CommitTableRequest.model_validate({"identifier": {"namespace": [], "name": ""}, **asked})
         for given, requirement in zip(change.requirements, request.requirements, strict=True):
             if "ref" not in given or given.get("snapshot-id") is not None or base.get("snapshots"):

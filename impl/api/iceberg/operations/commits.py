@@ -95,11 +95,11 @@ async def after_commit(table: Resource, version: Version) -> None:
     """Update the metrics, and delete the obsolete files. Never raises: the commit has succeeded."""
     if version.totals is not None:
         table.warehouse.catalog.metrics.observe(table.label, version.totals)
-    for file in version.obsolete:
-        try:
+    try:
+        for file in version.obsolete:
             await file.delete(file.directory)
-        except AmberioError as error:
-            log.warning("an old metadata file was not deleted", location=file.directory, reason=str(error))
+    except AmberioError as error:
+        log.warning("old metadata files were not deleted", table=table.label, reason=str(error))
 
 
 async def current(resource: Resource) -> Version:
