@@ -16,6 +16,10 @@ from impl.errors import Overloaded
 
 PATIENCE_S: Final = 0.05
 """How long a request waits before holders are asked to release memory."""
+WAITING_MAX: Final = 256
+"""The requests of one account, or of all anonymous clients, that may wait: they count against `limits.requests_max`."""
+HEADROOM: Final = 8
+"""The last eighth of a CappedBudget is for accounts that stay within an eighth of their share."""
 
 
 class Loan:
@@ -189,11 +193,19 @@ class CappedBudget(Budget):
     fails the holder's request, so it is made only for a principal that holds less, or if the holder is stalled.
     """
 
-    def __init__(self, total: int, share: int, what: str) -> None:
+    def __init__(self, total: int, share: int, what: str, waiting_max: int = WAITING_MAX) -> None:
         super().__init__(total, what)
         self.share = share
+        self._waiting_max = waiting_max
         self._of_principal: dict[str, dict[Loan, None]] = {}
         self._held_by: Counter[str] = Counter()
+
+    async def take(self, loan: Loan, size_bytes: int, wait_s: float) -> None:
+        """As in `Budget`, but a new loan is refused at once if too many of its account are waiting."""
+        waiting = sum(each.loan.client.account == loan.client.account for each in self._waiting)
+        if waiting >= self._waiting_max and not loan.size_bytes:
+            raise Overloaded(f"{waiting} requests of this client are waiting for {self._what}; slow down")
+        await super().take(loan, size_bytes, wait_s)
 
     def charge(self, loan: Loan, size_bytes: int) -> bool:
         """Set a loan to memory that is allocated already, without waiting. False, and no change, if that is too much.
@@ -220,7 +232,11 @@ class CappedBudget(Budget):
     def _is_eligible(self, loan: Loan, size_bytes: int) -> bool:
         anonymous = 0 if loan.client.account else self._of_account.get("", 0)
         is_over_half = anonymous > loan.size_bytes and anonymous + size_bytes > self._bytes_max // 2
-        return not is_over_half and self._is_within_share(loan, size_bytes)
+        is_modest = loan.client.account and self._held_by[loan.client.principal] + size_bytes <= self.share // HEADROOM
+        needs_headroom = (
+            self.held_bytes and self.held_bytes + size_bytes > self._bytes_max - self._bytes_max // HEADROOM
+        )
+        return not is_over_half and bool(is_modest or not needs_headroom) and self._is_within_share(loan, size_bytes)
 
     def _is_within_share(self, loan: Loan, size_bytes: int) -> bool:
         principal = loan.client.principal
@@ -239,4 +255,6 @@ class CappedBudget(Budget):
             return loan.is_stalled()
         if not self._is_within_share(waiter.loan, waiter.size_bytes) or (holder.account and not wanting.account):
             return False
-        return self._held_by[holder.principal] > self._held_by[wanting.principal] + waiter.size_bytes
+        return (
+            loan.is_stalled() or self._held_by[holder.principal] > self._held_by[wanting.principal] + waiter.size_bytes
+        )

@@ -6,12 +6,13 @@ client has chosen calls `reserve` first. Everything is released when the respons
 """
 
 import asyncio
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
-from typing import Final, Protocol
+from typing import Final, Protocol, TypeVar
 
-from impl.budget import CappedBudget, Loan
+from impl.budget import WAITING_MAX, CappedBudget, Loan
 from impl.client import CLIENT, Client
 from impl.errors import DocumentTooLarge
 
@@ -20,11 +21,20 @@ FREE_BYTES: Final = 128 * 1024
 SHARES: Final = 4
 """A principal's share is the budget divided by this. A single request may hold two shares."""
 GRACE_S: Final = 2.0
-"""How long a request keeps its memory in any case, and how long its client must be silent to count as stalled."""
+"""How long a request keeps its memory in any case."""
+STALLED_S: Final = 10.0
+"""How long its client must be silent before any request may displace it."""
 JSON_VALUE_BYTES: Final = 80
 """The memory of a decoded value or name beyond its characters: a small CPython object and the reference to it."""
-LISTING_BYTES: Final = 2 * 1024 * 1024
-"""A page of a listing: 1,000 entries with the longest keys."""
+LISTING_BYTES: Final = 4 * 1024 * 1024
+"""An estimate for a page of a listing: 1,000 entries with long keys and metadata."""
+PARSED_AT_ONCE_BYTES: Final = 8 * 1024
+"""The largest XML document or form that is parsed on the event loop, which takes a few milliseconds."""
+PARSING_MAX: Final = 16
+"""The principals that may have a larger one queued for the parser's thread, each of them one."""
+_PARSER: Final = ThreadPoolExecutor(1, "parser")  # parsing holds the GIL: more threads would only slow the event loop
+
+T = TypeVar("T")
 
 
 class Peer(Protocol):
@@ -45,18 +55,19 @@ class Peer(Protocol):
 class DocumentBudget(CappedBudget):
     """A node's memory for documents. A request waits for it at most `wait_s` seconds at a time."""
 
-    def __init__(self, bytes_max: int, wait_s: float) -> None:
-        super().__init__(bytes_max, bytes_max // SHARES, "bytes for documents")
+    def __init__(self, bytes_max: int, wait_s: float, waiting_max: int = WAITING_MAX) -> None:
+        super().__init__(bytes_max, bytes_max // SHARES, "bytes for documents", waiting_max)
+        self.parsing = CappedBudget(PARSING_MAX, 1, "places at the parser")
         self.wait_s = wait_s
 
 
 class RequestScope:
     """The reservations of one request. Background work has no `peer`. It must be closed."""
 
-    __slots__ = ("_budget", "_held_since_s", "_is_closed", "_loans", "_peer", "_sizes", "_total_bytes")
+    __slots__ = ("_held_since_s", "_is_closed", "_loans", "_peer", "_sizes", "_total_bytes", "budget")
 
     def __init__(self, budget: DocumentBudget, peer: Peer | None) -> None:
-        self._budget = budget
+        self.budget = budget
         self._peer = peer
         self._sizes: dict[str, int] = {}
         self._total_bytes = 0
@@ -74,14 +85,14 @@ class RequestScope:
         more_bytes = size_bytes - self._sizes.get(name, 0)
         if more_bytes <= 0 or self._is_closed:
             return
-        total_bytes, bytes_max = self._total_bytes + more_bytes, 2 * self._budget.share
+        total_bytes, bytes_max = self._total_bytes + more_bytes, 2 * self.budget.share
         if total_bytes > bytes_max:
             raise DocumentTooLarge(
                 f"the request needs {total_bytes} bytes of memory, and may have {bytes_max}; send or ask for less, or "
                 "raise limits.documents_bytes_max"
             )
         if total_bytes > FREE_BYTES:
-            await self._loan().take(min(more_bytes, total_bytes - FREE_BYTES), self._budget.wait_s)
+            await self._loan().take(min(more_bytes, total_bytes - FREE_BYTES), self.budget.wait_s)
             self._held_since_s = asyncio.get_running_loop().time()
             if self._is_closed:  # this task has outlived its request
                 self.close()
@@ -91,7 +102,7 @@ class RequestScope:
     def keep_only(self, size_bytes: int) -> bool:
         """Replace all reservations by one for a document that exists already. False if it must be dropped instead."""
         kept = self._loan()
-        if not self._budget.charge(kept, max(size_bytes - FREE_BYTES, 0)):
+        if not self.budget.charge(kept, max(size_bytes - FREE_BYTES, 0)):
             return False
         for loan in self._loans.values():
             if loan is not kept:
@@ -108,18 +119,18 @@ class RequestScope:
 
     def _loan(self) -> Loan:
         if (client := CLIENT.get()) not in self._loans:
-            self._loans[client] = Loan(self._budget, client, self._recall, self._is_stalled)
+            self._loans[client] = Loan(self.budget, client, self._recall, self._is_stalled)
         return self._loans[client]
 
     def _recall(self) -> bool:
-        if self._peer is None or self._peer.waiting_since_s is None or not _is_past_grace(self._held_since_s):
+        if self._peer is None or self._peer.waiting_since_s is None or _age_s(self._held_since_s) < GRACE_S:
             return False
         self._peer.give_way()
         return True
 
     def _is_stalled(self) -> bool:
         since_s = None if self._peer is None else self._peer.waiting_since_s
-        return since_s is not None and _is_past_grace(since_s)
+        return since_s is not None and _age_s(since_s) > STALLED_S
 
 
 SCOPE: Final[ContextVar[RequestScope | None]] = ContextVar("request_scope", default=None)
@@ -152,5 +163,16 @@ async def reserve_decoded(document: bytes) -> None:
     await reserve("decoded body", len(document) + values * JSON_VALUE_BYTES)
 
 
-def _is_past_grace(since_s: float) -> bool:
-    return asyncio.get_running_loop().time() - since_s > GRACE_S
+async def parsed(document: bytes, parse: Callable[[bytes], T]) -> T:
+    """Parse a document with Python code; a large one in a thread, at which principals take turns. Raises Overloaded."""
+    if len(document) <= PARSED_AT_ONCE_BYTES:
+        return parse(document)
+    with ExitStack() as held:
+        if (scope := SCOPE.get()) is not None:
+            held.callback((place := scope.budget.parsing.loan(lambda: False)).give_back)
+            await place.take(1, scope.budget.wait_s)
+        return await asyncio.get_running_loop().run_in_executor(_PARSER, parse, document)
+
+
+def _age_s(since_s: float) -> float:
+    return asyncio.get_running_loop().time() - since_s

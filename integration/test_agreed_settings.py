@@ -93,7 +93,7 @@ MAY_DIFFER = {
         limits: header_bytes_max request_line_bytes_max object_bytes_max connections_max connections_per_address_max
         limits: requests_max idle_s header_s body_stall_s write_stall_s slow_bytes_min unread_bytes_max lame_duck_s
         limits: drain_s request_s cache_bytes uploads_bytes_max downloads_bytes_max
-        limits: documents_bytes_max worker_bytes_max worker_s workers_max
+        limits: documents_wait_s documents_bytes_max worker_bytes_max worker_s workers_max
         healing: enabled every_s parts_every_s parts_grace_s scrub_bytes_per_s scrub_row_bytes_per_s
         healing: tombstones_every_s
         bodies: repair_bytes_per_s

@@ -89,7 +89,7 @@ class Reader(NamedTuple):
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
-    limits = {name: size_mib * MIB for name, size_mib in BUDGETS_MIB.items()} | {"request_s": 3}
+    limits = {name: size_mib * MIB for name, size_mib in BUDGETS_MIB.items()} | {"documents_wait_s": 3}
     with running(started := Node(tmp_path_factory.mktemp("overload"), 1, limits=limits)):
         for who, bucket in (("alice", BUCKET), ("bob", "bobs")):
             started.ok(who, "PUT", f"/{bucket}")
@@ -220,7 +220,7 @@ def test_endless_commits_take_half_of_the_workers_until_their_client_disconnects
         wait_until(lambda: node.gauge("workers_busy") == 2)
         assert_moved(node.ok("root", "GET", "/_metrics").body, metrics.DOCUMENT_BYTES, metrics.WORKERS_BUSY)
         busy = node.workers()
-    assert len(busy - node.workers()) >= 2
+    wait_until(lambda: len(busy - node.workers()) >= 2)
 
 
 @pytest.mark.parametrize("who", ["nobody", "alice"])
@@ -270,3 +270,16 @@ def test_the_files_that_the_catalog_writes_count_against_the_quota(node: Node) -
     node.ok("alice", "POST", "/iceberg/v1/small/namespaces", {"namespace": ["x"]})
     reply = node.ask_as("alice", "POST", "/iceberg/v1/small/namespaces/x/tables", json.dumps(new("x")).encode())
     assert reply.status == 403 and b"quota" in reply.body
+
+
+def test_a_listing_of_large_heads_comes_in_short_pages_and_misses_none(node: Node) -> None:
+    def put(key: int, size_bytes: int) -> int:
+        tags = "&".join(f"{name}={'%C3%A9' * 256}" for name in range(10))
+        headers = {"Content-Disposition": "a" * size_bytes, "x-amz-tagging": tags}
+        return node.ask_as("alice", "PUT", f"/heads/{key}", b"", headers).status
+
+    node.ok("alice", "PUT", "/heads")
+    assert put(0, 9000) == 400 and {put(key, 8000) for key in range(CROWD)} == {200}
+    assert len(node.ok("alice", "GET", "/_/api/v1/blobs?prefix=heads/&limit=1000").json["items"]) < CROWD
+    for query in ("list-type=2", "versions"):
+        assert node.ok("alice", "GET", f"/heads?{query}").body.count(b"<Key>") == CROWD

@@ -203,6 +203,7 @@ MEANINGS: Final = {
         "downloads_bytes_max": "memory for downloads under way",
         "documents_bytes_max": "memory for what requests hold whole: JSON, XML, gRPC messages, listings; "
         "an account gets a quarter. Requests to volumes have as much again",
+        "documents_wait_s": "seconds that a request may wait for that memory",
         "workers_max": "worker processes for Select, the catalog and sharing; an account gets half",
         "worker_bytes_max": "memory of each worker process",
         "worker_s": "seconds that a job in a worker may take; ten times as many to compact or filter a table",

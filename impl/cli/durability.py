@@ -42,7 +42,10 @@ def durability(
         table(("kind", "total", "damaged", "not checked", "what it is"), kinds),
         f"\n{found.objects} objects and records outside the log, of which {found.short} lack one of their "
         f"{found.factor} copies, or that in the archive{coded}\n",
-        table(("survives lost nodes or disks", "survives lost racks", "slots"), rows),
+        table(
+            ("survives lost nodes or disks", "survives lost racks", "slots"),
+            [("lost", "lost", row[2]) if row[0] < 0 else row for row in rows],
+        ),
         *map(_line, found.examples),
         *notes(found.kinds),
     )

@@ -104,6 +104,7 @@ class Limits(HttpLimits, frozen=True):
     uploads_bytes_max: int = 128 * 1024 * 1024
     downloads_bytes_max: int = 128 * 1024 * 1024
     documents_bytes_max: int = 128 * 1024 * 1024
+    documents_wait_s: float = 20.0
     workers_max: int = 4
     worker_bytes_max: int = 512 * 1024 * 1024
     worker_s: float = 50.0

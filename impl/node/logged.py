@@ -13,7 +13,7 @@ from impl.logtier.viewpoint import VIEWPOINT, Viewpoint
 from impl.model import BUCKETS_START, INLINE_BODY_BYTES_MAX, LOGS_START, Head, Stored
 from impl.node.node import LIST_LIMIT_MAX, Node, Written
 from impl.node.request import locks
-from impl.node.request.lister import Listing, Objects, summarised
+from impl.node.request.lister import PAGE_BYTES_MAX, Listing, Objects, listed_bytes, summarised
 from impl.node.request.uploads import BodySource
 from impl.protocol.change import Change, Condition, resolved
 
@@ -101,12 +101,14 @@ class LoggedNode(Node):
         self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool
     ) -> Listing:
         items: list[tuple[str, Head]] = []
+        size_bytes = 0
         async with aclosing(self.log.objects.heads(prefix, after, await self._point(), limit + 1)) as heads:
             async for path, head in heads:
                 if self.is_logged(path) and (include_deleted or not head.deleted or (with_older and head.version_ids)):
-                    if len(items) == limit:
+                    if len(items) == limit or size_bytes > PAGE_BYTES_MAX:
                         return Listing(items, items[-1][0])
                     items.append((path, replace(head, body=None)))
+                    size_bytes += listed_bytes(items[-1][1])
         return Listing(items, None)
 
     async def _point(self) -> int:

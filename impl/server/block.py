@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import sys
 from collections.abc import Awaitable, Callable
 
 from impl.api.block.service import VolumeService
@@ -20,7 +21,7 @@ class BlockServer:
     """The block service of one node. The tasks of its `service` must be started, and `close` called."""
 
     def __init__(self, settings: Settings, node: ObjectNode) -> None:
-        self._budget = DocumentBudget(settings.limits.documents_bytes_max, MEMORY_WAIT_S)
+        self._budget = DocumentBudget(settings.limits.documents_bytes_max, MEMORY_WAIT_S, sys.maxsize)
         self._settings = settings
         self._me = settings.node(node.node_id)
         self._ports: list[Port] = []

@@ -57,7 +57,7 @@ def edge_for_nodes(
         observer=observer,
         clock=RealClock(),
         limits=settings.limits.http,
-        documents=DocumentBudget(settings.limits.documents_bytes_max, settings.limits.request_s),
+        documents=DocumentBudget(settings.limits.documents_bytes_max, settings.limits.documents_wait_s),
         before_bytes=before_bytes,
         upgrades={TARGET: links},
         request_id_prefix=request_id_prefix,

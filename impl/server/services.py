@@ -97,7 +97,7 @@ class Services:
     def __init__(self, node: Running, keys: KeyRing, process: NodeProcess, reloads: Reloads) -> None:
         settings, clock, random = reloads.settings, RealClock(), RealRandom()
         limits = settings.limits
-        self.documents = DocumentBudget(limits.documents_bytes_max, limits.request_s)
+        self.documents = DocumentBudget(limits.documents_bytes_max, limits.documents_wait_s)
         self._workers = workers = WorkerPool(limits.workers_max, limits.worker_bytes_max, limits.worker_s)
         quotas = Quotas(node.node, clock, settings.node(node.node.node_id).disks[0].path)
         cluster_keys = ClusterKeys(node.node, _master_keys(settings))

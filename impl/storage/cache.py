@@ -55,14 +55,15 @@ def _size_bytes(path: str, register: Register) -> int:
     size_bytes = ENTRY_BYTES + len(path)
     head = register.head
     if head is not None:
-        size_bytes += RECENT_BYTES * len(head.recent) + _content_bytes(head)
+        size_bytes += RECENT_BYTES * len(head.recent) + content_bytes(head)
         size_bytes += len(head.write_ids.fingerprints) if head.write_ids else 0
         for version in head.older:
-            size_bytes += VERSION_BYTES + _content_bytes(version)
+            size_bytes += VERSION_BYTES + content_bytes(version)
     return size_bytes
 
 
-def _content_bytes(version: Head | Version) -> int:
+def content_bytes(version: Head | Version) -> int:
+    """The memory of a version's body, references to parts, and attributes."""
     size_bytes = len(version.body or b"") + PART_REF_BYTES * len(version.parts)
     for name, value in version.attributes:
         size_bytes += len(name) + len(value)

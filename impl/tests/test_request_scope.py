@@ -9,9 +9,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from impl.budget import WAITING_MAX, Loan
 from impl.client import CLIENT, Client
 from impl.errors import DocumentTooLarge, Overloaded
-from impl.request_scope import FREE_BYTES, DocumentBudget, request_scope, reserve, reserve_decoded
+from impl.request_scope import FREE_BYTES, LISTING_BYTES, DocumentBudget, request_scope, reserve, reserve_decoded
 from impl.tests.waiting import run_in_idle_time
 
 MIB = 2**20
@@ -94,7 +95,7 @@ def test_a_slow_request_is_displaced_for_an_account_with_less_or_if_it_is_stalle
     async def check() -> None:
         budget = DocumentBudget(128 * MIB, wait_s=0.4)
         await crowd(budget, [Client("", account) for account in accounts * 8], is_stalled)
-        (outcome,) = await asyncio.gather(request(budget, Client("", newcomer), 5), return_exceptions=True)
+        (outcome,) = await asyncio.gather(request(budget, Client("", newcomer), 6), return_exceptions=True)
         assert isinstance(outcome, int if displaces else Overloaded)
 
     monkeypatch.setattr("impl.request_scope.GRACE_S", 0.01)
@@ -119,3 +120,21 @@ def test_the_reservation_for_json_covers_what_decoding_it_allocates(item: bytes)
     allocated_bytes = tracemalloc.get_traced_memory()[1]
     tracemalloc.stop()
     assert allocated_bytes <= asyncio.run(reserved_bytes())
+
+
+def test_accounts_that_cannot_be_displaced_leave_room_for_a_listing() -> None:
+    async def check() -> None:
+        budget = DocumentBudget(128 * MIB, wait_s=0)
+        for account, size_mib in zip("abcd", (64, 63, 48, 16), strict=True):
+            budget.take_now(Loan(budget, Client("", account), lambda: False), size_mib * MIB)
+        await request(budget, BOB, LISTING_BYTES // MIB)
+
+    run_in_idle_time(check())
+
+
+def test_anonymous_clients_cannot_fill_the_places_for_requests_by_waiting() -> None:
+    async def check() -> None:
+        tasks = await crowd(DocumentBudget(128 * MIB, wait_s=60), [Client(str(n)) for n in range(WAITING_MAX + 20)])
+        assert [type(each.exception()) for each in tasks if each.done()] == [Overloaded] * 4
+
+    run_in_idle_time(check())

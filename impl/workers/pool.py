@@ -64,6 +64,7 @@ class WorkerPool(Collector):
         self._memory_bytes_max = memory_bytes_max
         self._timeout_s = timeout_s
         self._idle: dict[_Worker, asyncio.TimerHandle] = {}
+        self._is_closed = False
         self._busy: dict[Loan, _Worker] = {}
 
     def collect(self) -> Iterator[Metric]:
@@ -76,8 +77,8 @@ class WorkerPool(Collector):
         slot: Loan = Loan(self._slots, client, lambda: slot in self._busy and self._busy[slot].preempt())
         try:
             await slot.take(1, self._timeout_s / 2)
-            if _is_cancelled():
-                raise Overloaded("the client disconnected while it waited for a worker")
+            if self._is_closed or _is_cancelled():
+                raise Overloaded("the node is stopping, or the client has disconnected; try again")
             worker = self._busy[slot] = self._take_worker()
             result = await worker.run(Start(job, self._timeout_s * (LONG_JOB_FACTOR if is_long else 1)), host)
             if not result.exits:
@@ -91,6 +92,7 @@ class WorkerPool(Collector):
 
     def close(self) -> None:
         """End all workers, and fail their jobs."""
+        self._is_closed = True
         for worker in tuple(self._idle):
             self._retire(worker)
         for worker in self._busy.values():
@@ -146,7 +148,8 @@ class _Worker:
                 await loop.sock_sendall(self._socket, encode(await _call(host, message)))
             return message
         except (EOFError, ConnectionError):
-            raise self._cause(await asyncio.to_thread(self._process.wait), start) from None
+            exit_code = -signal.SIGKILL if self._killed_because else await asyncio.to_thread(self._process.wait)
+            raise self._cause(exit_code, start) from None
         finally:
             watching.cancel()
 

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import grpc
 from google.protobuf.message import DecodeError
@@ -16,23 +16,29 @@ from impl.api.http.edge import Edge
 from impl.api.http.in_progress import InProgress
 from impl.client import Client
 from impl.errors import BodyCutShort, InvalidArgument, Overloaded, RequestTimeout
-from impl.request_scope import RequestScope
+from impl.request_scope import DocumentBudget, RequestScope
 
 _REPORTED: Final = ("x-amz-", "x-amberio-", "retry-after")
 USER_METADATA: Final = "x-amz-meta-"
 
 
+class CallLimits(NamedTuple):
+    """What the calls of a service share."""
+
+    places: "InProgress[Call]"
+    documents: DocumentBudget
+    message_bytes_max: int
+
+
 class Call:
     """A call of `method`, a protobuf descriptor. `trailers` are sent with its status.
 
-    It holds one of `places` from `enter` to `leave`, and is the `Connection` that they know.
+    It holds one of `limits.places` from `enter` to `leave`, and is the `Connection` that they know.
     """
 
-    def __init__(
-        self, context: Any, method: Any, relay: Relay, edge: Edge, places: "InProgress[Call]", message_bytes_max: int
-    ) -> None:
-        self.scope = RequestScope(edge.documents, self)
-        self._message_bytes_max = message_bytes_max
+    def __init__(self, context: Any, method: Any, relay: Relay, edge: Edge, limits: CallLimits) -> None:
+        self.scope = RequestScope(limits.documents, self)
+        self._message_bytes_max = limits.message_bytes_max
         self.name: str = method.name
         self.relay = relay
         self.client = Client(network_of(relay.source_ip))
@@ -48,7 +54,7 @@ class Call:
         self._context = context
         self._method = method
         self._edge = edge
-        self._places = places
+        self._places = limits.places
         self._has_place = False
         self._is_displaced = False
         self._timeout: asyncio.Timeout | None = None

@@ -10,7 +10,7 @@ import grpc
 import structlog
 
 from impl.api.grpc import schema, standard
-from impl.api.grpc.call import Call
+from impl.api.grpc.call import Call, CallLimits
 from impl.api.grpc.gateway import Gateway
 from impl.api.grpc.metrics import GrpcMetrics
 from impl.api.grpc.object_store import Method, ObjectStore
@@ -23,10 +23,10 @@ from impl.api.s3.wire.error_answers import answer
 from impl.client import CLIENT, is_account
 from impl.config.settings import GrpcSettings
 from impl.errors import AmberioError
-from impl.request_scope import SCOPE
+from impl.request_scope import SCOPE, DocumentBudget
 
 STANDARD_CALLS_MAX: Final = 32
-"""Health checks and reflection have places of their own, so that a busy node still answers them."""
+"""Health checks and reflection have places and memory of their own, so that a busy node still answers them."""
 STREAMS_PER_CONNECTION_MAX: Final = 100
 READ_AHEAD_BYTES: Final = 256 * 1024
 DETAILS_CHARACTERS_MAX: Final = 500
@@ -51,21 +51,24 @@ class GrpcServer:
         account_of: Callable[[Mapping[str, str]], Awaitable[str]],
     ) -> None:
         self._account_of = account_of
-        self._message_bytes_max = settings.message_bytes_max
         self._edge = edge
         self._metrics = metrics
         self._running: set[asyncio.Task[tuple[grpc.StatusCode, str]]] = set()
         self._server = grpc.aio.server(options=tuple(_options(settings, edge).items()))
         self._relays = Relays(edge, self._server.add_insecure_port(f"{LOOPBACK}:0"))
         self._health = standard.Health(is_ready, edge.clock)
-        places, reserved = InProgress[Call](settings.calls_max), InProgress[Call](STANDARD_CALLS_MAX)
+        message_bytes = settings.message_bytes_max
+        ordinary = CallLimits(InProgress(settings.calls_max), edge.documents, message_bytes)
+        reserved = CallLimits(
+            InProgress(STANDARD_CALLS_MAX), DocumentBudget(16 * message_bytes, edge.documents.wait_s), message_bytes
+        )
         store = ObjectStore(Gateway(s3, edge), settings.message_bytes_max)
-        self._add(schema.SERVICE, schema.object_store(), store.methods(), places)
+        self._add(schema.SERVICE, schema.object_store(), store.methods(), ordinary)
         health = {"Check": self._health.check, "Watch": self._health.watch}
         self._add(standard.HEALTH.full_name, standard.HEALTH, health, reserved)
         for name in (standard.REFLECTION.full_name, standard.REFLECTION_V1):
             self._add(name, standard.REFLECTION, {"ServerReflectionInfo": standard.reflect}, reserved)
-        metrics.calls, metrics.connections = places, self._relays.by_peer
+        metrics.calls, metrics.connections = ordinary.places, self._relays.by_peer
 
     async def start(self) -> None:
         """Serve from now on."""
@@ -78,25 +81,25 @@ class GrpcServer:
         self._health.is_stopping = True
         await self._server.stop(drain_s)
 
-    def _add(self, name: str, service: Any, methods: Mapping[str, Method], places: InProgress[Call]) -> None:
+    def _add(self, name: str, service: Any, methods: Mapping[str, Method], limits: CallLimits) -> None:
         """Each method is registered as a stream in both directions, which is the same on the wire.
 
         grpcio would read the message of a unary call before that is admitted, and without a time limit.
         """
         handlers = {
             each: grpc.stream_stream_rpc_method_handler(
-                partial(self._handle, service.methods_by_name[each], method, places)
+                partial(self._handle, service.methods_by_name[each], method, limits)
             )
             for each, method in methods.items()
         }
         self._server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(name, handlers),))
 
-    async def _handle(self, descriptor: Any, method: Method, places: InProgress[Call], _: object, context: Any) -> None:
+    async def _handle(self, descriptor: Any, method: Method, limits: CallLimits, _: object, context: Any) -> None:
         relay = self._relays.by_peer.get(context.peer())
         if relay is None:
             await context.abort(grpc.StatusCode.UNAVAILABLE, "this port is internal; connect to the node's address")
             return
-        call = Call(context, descriptor, relay, self._edge, places, self._message_bytes_max)
+        call = Call(context, descriptor, relay, self._edge, limits)
         # grpcio cancels this task when the client gives up. As with HTTP, that must not interrupt an operation of
         # several steps, such as a write that has yet to check that its bucket still exists.
         task = asyncio.create_task(self._run(method, call))

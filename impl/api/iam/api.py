@@ -7,6 +7,7 @@ cannot be used one last time, for example to grant it again. Spec: Authorize and
 import re
 from contextlib import nullcontext
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 from impl.access.auth import Verifier
@@ -24,6 +25,7 @@ from impl.api.node_face import ObjectNode
 from impl.api.s3.path_queues import PathQueues
 from impl.api.s3.wire import error_answers
 from impl.errors import AmberioError, Overloaded
+from impl.request_scope import parsed
 
 BODY_BYTES_MAX: Final = 256 * 1024
 TRIES_MAX: Final = 64
@@ -60,7 +62,7 @@ class IamApi:
         name = ""
         try:
             body = await read_body(request, BODY_BYTES_MAX)
-            parameters = Parameters.parse(request.query, body)
+            parameters = await parsed(body, partial(Parameters.parse, request.query))
             name = parameters.text("Action")
             result = await self.run(await self._call(request, name, parameters, body))
         except AmberioError as error:

@@ -19,6 +19,7 @@ from impl.api.iceberg.catalog.warehouse import Catalog
 from impl.api.iceberg.errors import NotAuthorized
 from impl.api.iceberg.operations.delegation import LIFETIME_S, NO_STORE
 from impl.errors import BadSeal
+from impl.request_scope import parsed
 
 _PURPOSE: Final = "catalog token"
 _UNSIGNED: Final = Payload(PayloadKind.UNSIGNED)
@@ -47,7 +48,7 @@ class Authentication:
 
     async def issue_token(self, request: Request, content: bytes) -> Answer:
         """The token endpoint. Java's client renews a token by an exchange; that, too, needs the secret."""
-        form = dict(parse_qsl(content.decode("latin-1")))
+        form = await parsed(content, lambda text: dict(parse_qsl(text.decode("latin-1"))))
         if form.get("grant_type") not in ("client_credentials", "urn:ietf:params:oauth:grant-type:token-exchange"):
             return json_answer(400, {"error": "unsupported_grant_type", "error_description": "use client_credentials"})
         try:

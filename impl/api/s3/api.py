@@ -233,7 +233,7 @@ class S3Api:
         if sequences.AT in given:
             await sequences.go_back(call, row.name, self._node)
         if row.name.startswith("List"):
-            await reserve("listing", LISTING_BYTES)
+            await reserve("listing", LISTING_BYTES * (2 if row.place[2] in ("versions", "uploads") else 1))
         try:
             served = await row.serve(self._handlers_for(admitted))(call)
         except S3Error as error:

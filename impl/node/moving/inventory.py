@@ -134,10 +134,11 @@ class Inventory:
         stripes = (ref for ref in head.parts if may_be_evicted and ref.code is not None)  # shards are never evicted
         is_archived = head.is_imported or (not head.deleted and register.archived >= head.generation)
         is_archived &= not any(each.is_imported for each in head.older)  # the archive has no older version
+        inline_bytes = sum(each.size_bytes for each in versions if not each.parts and not each.is_imported)
         return Copy(
             register.accepted,
             is_tombstone=False,
-            inline_bytes=sum(each.size_bytes for each in versions if not each.parts and not each.is_imported),
+            inline_bytes=inline_bytes,
             parts=(*(ref for each in needed for ref in each.parts), *stripes),
             evictable=tuple(replicated(head.parts)) if may_be_evicted else (),
             archived=head.generation if is_archived else 0,

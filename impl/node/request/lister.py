@@ -35,6 +35,7 @@ from impl.node.topology import Topology
 from impl.protocol.messages import State
 from impl.protocol.proposer import read_tally
 from impl.storage import packed
+from impl.storage.cache import content_bytes
 from impl.storage.face import Lists
 from impl.summary import Summary, summary_of
 from impl.trace import Tracer
@@ -45,6 +46,8 @@ READS_AT_ONCE_MAX = 32
 """How many disagreements of a page are settled by concurrent reads; if there are more, all nodes are asked first."""
 OWN_DISK_S: Final = 0.5
 """How long to wait for this node's own heads once a quorum of others has answered."""
+PAGE_BYTES_MAX: Final = 4 * 1024 * 1024
+"""A page ends early once its heads have this size, as each can have megabytes."""
 SCAN_LIMIT_MAX: Final = 1001
 """The largest limit of later scans for one page, if the first did not find enough."""
 DEVIATIONS: Final = 4
@@ -68,6 +71,11 @@ class Objects(msgspec.Struct, frozen=True):
     items: list[Summary]
     next_after: str | None
     scans: tuple[str, ...] = ()
+
+
+def listed_bytes(head: Head) -> int:
+    """The memory that a head takes in a page."""
+    return sum(map(content_bytes, head.versions))
 
 
 def summarised(page: Listing) -> Objects:
@@ -206,6 +214,8 @@ class Lister:
                 return Listing(items[:limit], items[limit - 1][0], scans)
             if horizon is None:
                 return Listing(items, None, scans)
+            if sum(listed_bytes(head) for _, head in items) > PAGE_BYTES_MAX:
+                return Listing(items, items[-1][0], scans)
             after = horizon.decode()
             if not with_system and after.startswith(SYSTEM_START):
                 after = max(after, _SYSTEM_END, key=str.encode)  # never back

@@ -1,10 +1,10 @@
 """Whatever a job does, it gets a clear error, its worker is replaced, and other accounts are served."""
 
 import asyncio
-import os
 from collections.abc import Iterator
 from contextlib import closing
 from functools import partial
+from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock, Mock
 
@@ -72,8 +72,7 @@ def test_a_job_ends_when_its_client_disconnects(pool: WorkerPool) -> None:
         peer.is_cancelled = True
         await until(job.done)
         assert isinstance(job.exception(), Overloaded)
-        with pytest.raises(ProcessLookupError):
-            os.kill(pid, 0)
+        await until(lambda: not Path(f"/proc/{pid}").exists())
 
     asyncio.run(check())
 
@@ -92,3 +91,15 @@ def test_two_accounts_that_occupy_all_workers_lose_one_to_a_third(
 
     monkeypatch.setattr("impl.workers.pool.PREEMPT_AFTER_S", 0)
     asyncio.run(asyncio.wait_for(check(), 60))
+
+
+def test_closing_fails_running_and_waiting_jobs(pool: WorkerPool) -> None:
+    async def check() -> None:
+        started = asyncio.Queue[int]()
+        outcomes = asyncio.gather(*(run(pool, jobs.hang, started) for _ in range(3)), return_exceptions=True)
+        await started.get()
+        pool.close()
+        await until(outcomes.done)
+        assert set(map(type, outcomes.result())) == {Overloaded}
+
+    asyncio.run(check())

@@ -212,7 +212,7 @@ class SimNode:
         native = guard.guarded(now.api.routes()) if self.is_guarded else now.api.routes()
         now.all_routes = (*native, *of_archive, *s3.routes())
         objects = Objects(now.api.writers, encryption, s3.bucket_guard, s3.buckets.quotas, self._random)
-        documents = DocumentBudget(self.settings.limits.documents_bytes_max, self.settings.limits.request_s)
+        documents = DocumentBudget(self.settings.limits.documents_bytes_max, self.settings.limits.documents_wait_s)
         lakehouse = Lakehouse(objects, verifier, self.settings, _InlineWorkers(), documents)
         now.all_routes += lakehouse.routes
         now.routes = HotRoutes(now.all_routes)

@@ -126,7 +126,7 @@ async def _refusal(call: Call, target: DeleteTarget) -> NotDeleted | None:
 
     A policy may have much to compare with each key, so other requests get their turn in between.
     """
-    if call.found.documents.policy:
+    if call.found.documents.policy or not call.verified.identity.principal.is_account:
         await asyncio.sleep(0)
     try:
         check_key(target.key)

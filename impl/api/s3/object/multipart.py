@@ -15,7 +15,7 @@ from impl.access.bucket import Bucket
 from impl.api import conditions
 from impl.api.http.exchange import Answer
 from impl.api.node_face import Made, ObjectNode
-from impl.api.s3 import documents, policy_parameters, versions
+from impl.api.s3 import policy_parameters, versions
 from impl.api.s3.bucket import listing
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.call import Call, number_argument, once_written, owner_of, write_id_of, xml_answer
@@ -45,14 +45,18 @@ from impl.api.s3.wire.errors import (
     PreconditionFailed,
 )
 from impl.api.s3.wire.shapes import CompletePart
+from impl.api.versions import metadata_bytes
 from impl.doors import Clock
 from impl.logtier.settings import UPLOAD_ID_END
 from impl.model import BODY_SLOT, UPLOAD_PARTS_START, Attributes, Head, PartRef, Stored
 from impl.protocol.change import NO_CONDITION, Condition
+from impl.request_scope import parsed, reserve
 from impl.summary import CHECKSUM_TYPE
 
 OBJECT_BYTES_MAX: Final = 5 * 1024**4
 _PAGE: Final = 1000
+_LISTED_BYTES: Final = 1024
+"""The memory of a listed upload, beside its attributes."""
 _OWNER: Final = "upload-owner"
 _UPLOAD_ONLY: Final = (_OWNER, policy_parameters.UPLOAD_ATTRIBUTE)
 """The attributes of an upload that its object does not get."""
@@ -204,7 +208,7 @@ class Multipart:
     async def complete(self, call: Call) -> Answer:
         """CompleteMultipartUpload. A retry after a lost answer gets the same answer."""
         document = await call.document(is_described=False)  # checksum headers describe the object, not this document
-        listed = await documents.parsed(document, xml_requests.complete_multipart_upload)
+        listed = await parsed(document, xml_requests.complete_multipart_upload)
         await self._buckets.guard.check(call)
         upload_id = call.arguments["uploadId"]
         condition = write_condition(call)
@@ -387,6 +391,7 @@ class Multipart:
             items, more = list(page.items), page.next_after
             while more is not None and items:  # all remaining uploads of the last key
                 of_key = items[-1][0].rpartition("/")[0] + "/"
+                await reserve("uploads", sum(_LISTED_BYTES + metadata_bytes(head.attributes) for _, head in items))
                 rest = await self._node.list(of_key, _PAGE, items[-1][0], False)
                 items += rest.items
                 if rest.next_after is None:

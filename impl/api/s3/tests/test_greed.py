@@ -80,9 +80,9 @@ def test_many_rules_on_many_versions_are_judged_a_few_at_a_time(monkeypatch: pyt
 def test_the_metadata_of_all_versions_of_a_key_is_bounded() -> None:
     async def story(face: Face) -> None:
         await keep_versions(face)
-        key, headers = f"{BUCKET}/k", {"cache-control": "x" * 30_000}
-        statuses = [(await face.request("PUT", key, headers=headers)).status for _ in range(150)]
-        assert (statuses[100], statuses[-1]) == (200, 400)
+        key, headers = f"{BUCKET}/k", {"cache-control": "x" * 8000}
+        statuses = [(await face.request("PUT", key, headers=headers)).status for _ in range(550)]
+        assert (statuses[400], statuses[-1]) == (200, 400)
         tags = serialised("PutObjectTagging", Bucket="b", Key="k", Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
         assert (await face.request("PUT", key, "tagging", tags)).status == 400
         assert [(await face.request("DELETE", key, query)).status for query in ("tagging", "")] == [204, 204]

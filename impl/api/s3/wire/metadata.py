@@ -24,6 +24,8 @@ from impl.model import STATE_START, Attributes
 from impl.summary import CHECKSUM_TYPE, STORAGE_CLASS
 
 CONTENT_TYPE_DEFAULT: Final = "binary/octet-stream"
+HEADERS_BYTES_MAX: Final = 8192
+"""Of the stored standard headers together, as for all headers of a PUT in S3. Listings hold them in memory."""
 USER_METADATA_BYTES_MAX: Final = 2048
 _USER: Final = "x-amz-meta-"
 _KEPT: Final = (
@@ -107,6 +109,8 @@ def of_request(headers: Mapping[str, str], acl: Acl = PRIVATE) -> Attributes:
         if storage_class not in _STORAGE_CLASSES:
             raise InvalidStorageClass(StorageClassRequested=storage_class[:80])
         kept.append((STORAGE_CLASS, storage_class))
+    if (size_bytes := sum(len(value) for _, value in kept)) > HEADERS_BYTES_MAX:
+        raise MetadataTooLarge(Size=size_bytes, MaxSizeAllowed=HEADERS_BYTES_MAX)
     user = [(name, value) for name, value in headers.items() if name.startswith(_USER)]
     size_bytes = sum(len(name) - len(_USER) + len(value) for name, value in user)
     if size_bytes > USER_METADATA_BYTES_MAX:

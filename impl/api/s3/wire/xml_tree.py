@@ -15,6 +15,9 @@ from impl.api.s3.wire.errors import (
 TAG_BYTES_MAX: Final = 16 * 1024
 ATTRIBUTES_MAX: Final = 4
 """The most attributes of an element; S3's documents have at most one."""
+NAMESPACE_CHARS_MAX: Final = 200
+NAMES_MAX: Final = 200
+"""The most distinct names of elements and attributes. The parser keeps each, with a copy of its namespace."""
 
 
 def malformed(why: str) -> MalformedXML:
@@ -23,11 +26,26 @@ def malformed(why: str) -> MalformedXML:
 
 
 class _Builder(TreeBuilder):
-    """Refuses an element with too many attributes before the rest of the document is read."""
+    """Refuses what takes much more memory than it has bytes, before the rest of the document is read."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._names: set[str] = set()
+
+    def start_ns(self, prefix: str, uri: str) -> None:
+        if len(uri) > NAMESPACE_CHARS_MAX:
+            raise malformed(f"a namespace has {len(uri)} characters; up to {NAMESPACE_CHARS_MAX} are read")
+        self._count(prefix)
+
+    def _count(self, *names: str) -> None:
+        self._names.update(names)
+        if len(self._names) > NAMES_MAX:
+            raise malformed(f"it has more than {NAMES_MAX} distinct names")
 
     def start(self, tag: str, attrs: dict[str, str], /) -> Element:
         if len(attrs) > ATTRIBUTES_MAX:
             raise malformed(f"an element has {len(attrs)} attributes; up to {ATTRIBUTES_MAX} are read")
+        self._count(tag, *attrs)
         return super().start(tag, attrs)
 
 
