@@ -13,12 +13,15 @@ def corrupted(packer: Packer, packed: Sequence[PackedTrace]) -> tuple[int, Packe
     """The shortest prefix that ends with an event to corrupt, corrupted, and the place of its trace in `packed`."""
     for canary in packer.manifest.canaries:
         fields = packer.manifest.kinds[canary.event].fields
-        column = 2 + list(fields).index(canary.field)
+        column = 1 + ["node", *fields].index(canary.field)
         if found := _earliest(packer, packed, canary, column):
             place, number = found
             trace = packed[number]
             row = [*trace.rows[place]]
-            row[column] = packer.ordinals.another(fields[canary.field], row[column])
+            if canary.field == "node":
+                row[column] = len(packer.traces.nodes) + 1  # trace_data.UNKNOWN_NODE; any real one might be allowed
+            else:
+                row[column] = packer.ordinals.another(fields[canary.field], row[column])
             return number, replace(trace, indices=trace.indices[: place + 1], rows=[*trace.rows[:place], row])
     return None
 
@@ -26,8 +29,8 @@ def corrupted(packer: Packer, packed: Sequence[PackedTrace]) -> tuple[int, Packe
 def _earliest(packer: Packer, packed: Sequence[PackedTrace], canary: Canary, column: int) -> tuple[int, int] | None:
     """The earliest step that has the field: its place in its trace, and that of the trace."""
     kind = packer.numbers[canary.event]
-    source = packer.manifest.kinds[canary.event].sources[canary.field]
-    absent = packer.ordinals.tables[source.domain][UNSET] if source.optional else None
+    source = packer.manifest.kinds[canary.event].sources.get(canary.field)
+    absent = packer.ordinals.tables[source.domain][UNSET] if source and source.optional else None
     best: tuple[int, int] | None = None
     for number, trace in enumerate(packed):
         for place in range(trace.initial, len(trace.rows) if best is None else min(best[0], len(trace.rows))):

@@ -10,13 +10,14 @@ from dataclasses import dataclass
 from textwrap import dedent
 from typing import Final
 
-from checker import obligations, tla_source
+from checker import obligations, tla_source, tlc_config
 from checker.errors import CannotCheck
 from checker.libraries import module_texts
 from checker.literals import ABSENT, model_constants, with_model_values
 from checker.manifest import GENERATED_MODULE, Kind, Manifest
 from checker.mapping import Spec, Step, listed
 from checker.scope import Checks
+from checker.tla_formula import one_line
 from checker.tla_source import Source
 
 STEP: Final = "traceStep"
@@ -62,6 +63,18 @@ class Driver:
     def variables(self) -> list[str]:
         """The variables of the spec."""
         return [name for name in self.source.variables if name not in CURSOR_VARIABLES]
+
+    def violated_property(self, violated: str) -> str:
+        """The subject of a sentence about a property, for which TLC gave a name or the position of a conjunct."""
+        properties = tlc_config.names(self.config, "PROPERTY")
+        if violated in properties:
+            return obligations.title(violated)
+        if span := re.fullmatch(rf"line (\d+), col \d+ to line (\d+), col \d+ of module {GENERATED_MODULE}", violated):
+            lines, first = self.module.splitlines(), int(span[1]) - 1
+            head = next(line for line in lines[first::-1] if line[:1].isalpha()).partition(" ")[0]
+            conjunct = one_line(" ".join(lines[first : int(span[2])])).removeprefix("/\\ ")
+            return f"`{conjunct}` in {obligations.title(head)}"
+        return f"{violated}, a part of {' or '.join(map(obligations.title, properties))},"
 
     def quote(self, error: str) -> str:
         """The line of a generated module that an error of TLC is about, since the user has no such file."""

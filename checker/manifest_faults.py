@@ -32,6 +32,8 @@ def _name_faults(manifest: Manifest) -> Iterator[str]:
     for kind in manifest.kinds.values():
         yield from _kind_faults(manifest, kind)
     for canary in manifest.canaries:
+        if canary.event in manifest.kinds and canary.field == "node":
+            continue
         if canary.event not in manifest.kinds or canary.field not in manifest.kinds[canary.event].fields:
             yield f"canary: there is no field {canary.field!r} of an event {canary.event!r}"
         elif _type_of(manifest, manifest.kinds[canary.event], canary.field) in ("set", "list"):

@@ -5,6 +5,8 @@ model that quietly shrinks is a fault, and its module if that is not `<Spec>MC`.
 changed (spec/twins/<spec>.toml); in the model that the twin names, TLC must refute it by exactly the invariant that it
 names. An invariant that no twin breaks proves nothing, and is reported too.
 
+A standalone model is any module with a configuration of TLC. It needs neither twins nor a number of states.
+
 As in TLC, a deadlock is an error unless the model has CHECK_DEADLOCK FALSE. `check_deadlock = false` in the file of
 twins changes that default for all models of a spec.
 
@@ -25,7 +27,7 @@ import msgspec
 
 from checker import tlc, tlc_config
 from checker.errors import CannotCheck
-from checker.libraries import COMMUNITY
+from checker.libraries import COMMUNITY, module_texts
 from checker.scope import Checks, Scope
 
 DEEP = "deep"  # models whose names begin with this take minutes, and are checked only on request
@@ -50,26 +52,30 @@ class Model:
     properties: tuple[str, ...]
     check_deadlock: bool | None = None
     """None if nothing says so; it is then checked."""
+    is_standalone: bool = False
+    libraries: tuple[Path, ...] = ()
 
     @property
     def scope(self) -> Checks:
         """What a complete search of it checks."""
         if self.check_deadlock is False:
-            return Checks(self.name, self.checks, {tlc.DEADLOCK: "switched off"}, has_init_and_next=True)
-        return Checks(self.name, (*self.checks, tlc.DEADLOCK), {}, has_init_and_next=True)
+            return Checks(self.name, self.checks, {tlc.DEADLOCK: "switched off"}, covers_specification=True)
+        return Checks(self.name, (*self.checks, tlc.DEADLOCK), {}, covers_specification=True)
 
     @property
     def checks(self) -> tuple[str, ...]:
         return self.invariants + self.properties
 
     @property
-    def directories(self) -> tuple[Path, Path]:
+    def directories(self) -> tuple[Path, ...]:
         """Where its modules are looked for, in this order."""
+        if self.is_standalone:
+            return self.module.parent, *self.libraries
         return self.module.parent, self.module.parent.with_name(SHARED)
 
     @property
     def is_deep(self) -> bool:
-        return self.name.startswith(DEEP)
+        return self.name.startswith(DEEP) and not self.is_standalone
 
     @property
     def is_short(self) -> bool:
@@ -142,7 +148,7 @@ def find_models(spec: str, directory: Path) -> list[Model]:
 
 def _read_model(config: Path) -> Model:
     module_name, _, name = config.name.removesuffix(".cfg").partition(".")
-    text = config.read_text()
+    text = config.read_text(encoding="utf-8", errors="replace")
     if other := _MODULE.search(text):
         module_name = other.group(1)
     count = _COUNT.search(text)
@@ -170,6 +176,11 @@ def _read_twins(path: Path, models: Sequence[Model]) -> _Twins:
     """The twins of a spec. Raises CannotCheck if one cannot be applied, or names something that does not exist."""
     try:
         file = msgspec.convert(tomllib.loads(path.read_text()), _Twins)
+    except FileNotFoundError:
+        raise CannotCheck(
+            f"{path}: no such file; list the spec's twins there, or check one model without twins: "
+            f"checker model {models[0].module} --config {models[0].config}"
+        ) from None
     except (OSError, tomllib.TOMLDecodeError, msgspec.ValidationError) as error:
         raise CannotCheck(f"{path}: {error}") from error
     checks = {model.name: model.checks for model in models}
@@ -203,7 +214,7 @@ class Suite:
     def unbroken(self) -> list[str]:
         """The invariants and properties that the models check, but no twin breaks."""
         broken = {twin.breaks for twin in self.twins}
-        return sorted({check for model in self.models for check in model.checks} - broken)
+        return sorted({check for model in self.models if not model.is_standalone for check in model.checks} - broken)
 
 
 def read_suite(spec: str, specs: Path) -> Suite:
@@ -215,6 +226,18 @@ def read_suite(spec: str, specs: Path) -> Suite:
     file = _read_twins(specs / "twins" / f"{spec}.toml", models)
     models = [replace(m, check_deadlock=file.check_deadlock) if m.check_deadlock is None else m for m in models]
     return Suite(models, file.twin)
+
+
+def read_standalone(module: Path, config: Path | None, libraries: Sequence[Path]) -> Suite:
+    """One model without twins; `config` is by default the .cfg beside the module. Raises CannotCheck for a bad path."""
+    config = config or module.parent / f"{module.stem}.cfg"
+    if module.suffix != ".tla" or not module.is_file():
+        raise CannotCheck(f"{module}: is not a TLA+ module; name a .tla file")
+    if not config.is_file():
+        raise CannotCheck(f"{config}: no such file; name a configuration of TLC with --config")
+    module_texts(libraries)  # TLC would ignore a library that it cannot read
+    model = replace(_read_model(config), name=config.stem, module=module)
+    return Suite([replace(model, is_standalone=True, libraries=tuple(libraries))], [])
 
 
 def read_suites(specs: Path) -> dict[str, Suite]:
@@ -243,13 +266,15 @@ def check_model(tool: tlc.Tool, model: Model, *, workers: int, timeout_s: float)
     fault = cannot = None
     if outcome.violated == tlc.DEADLOCK:
         fault = f"deadlock reached; if its behaviours are meant to end, add CHECK_DEADLOCK FALSE to {model.config.name}"
+    elif outcome.violated == tlc.TEMPORAL:
+        fault = f"a temporal property is violated: {' or '.join(model.properties)}"
     elif outcome.violated is not None:
         fault = f"{outcome.violated} is violated"
     elif outcome.error is not None:
         cannot = outcome.error
-    elif model.states is None:
+    elif model.states is None and not model.is_standalone:
         fault = f"{model.config.name} promises no number of states: add \\* distinct states: {outcome.distinct}"
-    elif outcome.distinct != model.states:
+    elif model.states not in (None, outcome.distinct):
         fault = f"{outcome.distinct} distinct states, but {model.config.name} promises {model.states}"
     return ModelResult(
         model=model.name,
@@ -323,7 +348,7 @@ def changed_module(directory: Path, twin: Twin) -> str:
 
 
 class Report(msgspec.Struct, frozen=True):
-    """The results for one spec; `unbroken` are the invariants that no twin breaks."""
+    """The results for one spec; `unbroken` are the invariants that no twin breaks, except in failed models."""
 
     models: list[ModelResult]
     twins: list[TwinResult]
@@ -358,4 +383,6 @@ def check(
         twin_results.append(check_twin(tool, suite.model(twin.model), twin, workers=workers, timeout_s=timeout_s))
         seen(twin_results[-1])
     scope = Scope([tool.release], [model.scope for model in models])
-    return Report(model_results, twin_results, suite.unbroken(), scope)
+    failed = (suite.model(result.model) for result in model_results if result.violated or result.cannot)
+    unproven = {name for model in failed for name in model.checks}
+    return Report(model_results, twin_results, [name for name in suite.unbroken() if name not in unproven], scope)

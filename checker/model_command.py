@@ -11,7 +11,7 @@ from rich.console import Console
 
 from checker import resources, tlc
 from checker.errors import CannotCheck
-from checker.model import Model, ModelResult, Report, Suite, Twin, TwinResult, check, read_suite
+from checker.model import Model, ModelResult, Report, Suite, Twin, TwinResult, check, read_standalone, read_suite
 from checker.progress import Progress
 from checker.results import Recorder
 from checker.terminal import Terminal, echo, echo_json
@@ -21,6 +21,13 @@ BEHAVIOUR_STATES = 12  # how many of a counterexample's last states are printed
 
 
 def model_command(
+    module: Annotated[Path | None, typer.Argument(help="A .tla file to check, instead of --spec.")] = None,
+    config: Annotated[
+        Path | None, typer.Option(help="The TLC configuration of MODULE.", show_default="MODULE.cfg")
+    ] = None,
+    library: Annotated[
+        list[Path] | None, typer.Option(help="A folder or jar with modules that MODULE extends; may be repeated.")
+    ] = None,
     deep: Annotated[bool, typer.Option("--deep", help="Check the deep models too: minutes.")] = False,
     spec: Annotated[str, typer.Option(help="Which spec: as in tla/ and twins/.")] = "register",
     specs: Annotated[Path, typer.Option(help="The directory with tla/ and twins/.", show_default="spec")] = SPECS,
@@ -35,13 +42,19 @@ def model_command(
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object and nothing else.")] = False,
     tlc_jar: Annotated[Path | None, typer.Option("--tlc-jar", help="The tla2tools.jar to use.")] = None,
 ) -> None:
-    """Check every bounded model of a spec, and have TLC refute every broken twin.
+    """Model-check one module, or every bounded model and broken twin of a spec.
 
+    \b
+    Example: checker model Lock.tla --config Lock.cfg
     Example: checker model --deep
     """
     console = Terminal(stderr=as_json)
     try:
-        suite = read_suite(spec, specs)
+        if module is None and (config or library):
+            raise CannotCheck("--config and --library need a module: checker model Lock.tla --config Lock.cfg")
+        if module is not None and record:
+            raise CannotCheck(f"--record is for the models of --spec; leave it out to check {module}")
+        suite = read_standalone(module, config, library or ()) if module else read_suite(spec, specs)
         models, twins = _chosen(suite, only, deep)
         run = partial(
             check,
@@ -60,7 +73,7 @@ def model_command(
     if as_json:
         echo_json(report)
     else:
-        _summarize(console, report)
+        _summarize(console, report, is_standalone=module is not None)
     raise typer.Exit(report.exit_code)
 
 
@@ -103,10 +116,11 @@ def _line(result: ModelResult | TwinResult, width: int) -> str:
     return f"{name:{width}}  {result.distinct_states:>10,}  {result.seconds:>7.1f}  {outcome}"
 
 
-def _summarize(console: Console, report: Report) -> None:
+def _summarize(console: Console, report: Report, *, is_standalone: bool) -> None:
     for model in report.models:
         if trouble := model.cannot or model.fault:
-            console.print(f"\nmodel {model.model} ({model.says}): {trouble}", markup=False)
+            about = f" ({model.says})" if model.says else ""
+            console.print(f"\nmodel {model.model}{about}: {trouble}", markup=False)
             for state in model.behaviour[-BEHAVIOUR_STATES:]:
                 console.print(state, markup=False)
     for twin in report.twins:
@@ -115,13 +129,18 @@ def _summarize(console: Console, report: Report) -> None:
     for check_name in report.unbroken:
         console.print(f"\n{check_name}: no twin breaks it, so that it holds is no evidence: add one", markup=False)
     console.print("", *(line for release in report.scope.tlc for line in release.lines()), sep="\n", markup=False)
-    if skipped := [each.name for each in report.scope.specs if tlc.DEADLOCK in each.not_checked]:
+    if is_standalone and report.exit_code == 0:
+        console.print(*report.scope.specs[0].lines(), sep="\n", markup=False)
+    elif skipped := [each.name for each in report.scope.specs if tlc.DEADLOCK in each.not_checked]:
         console.print(f"not checked: deadlock (switched off) in {', '.join(skipped)}", markup=False)
-    results: list[ModelResult | TwinResult] = [*report.models, *report.twins]
-    faults = sum(result.fault is not None or result.cannot is not None for result in results) + len(report.unbroken)
     states = sum(model.distinct_states for model in report.models)
-    verdict = "all is as it should be" if not faults else f"{faults} of these are not as they should be"
-    console.print(
-        f"\n{len(report.models)} models with {states:,} states, {len(report.twins)} broken twins: {verdict}",
-        markup=False,
-    )
+    totals = [f"models: {_passed(report.models)} passed, with {states:,} states"] if report.models else []
+    if report.twins:
+        totals.append(f"twins: {_passed(report.twins)} refuted")
+    if report.unbroken:
+        totals.append(f"invariants and properties without a twin: {len(report.unbroken)}")
+    console.print(f"\n{'; '.join(totals)}", markup=False)
+
+
+def _passed(results: Sequence[ModelResult | TwinResult]) -> str:
+    return f"{sum(result.fault is None and result.cannot is None for result in results)} of {len(results)}"

@@ -61,6 +61,7 @@ class Batch:
     canary_segment: int = 0
     canary: PackedTrace | None = None
     """The beginning of one of the traces, with its last event corrupted; None if there was no event to corrupt."""
+    is_stopped: bool = False
 
 
 @dataclass(slots=True)
@@ -68,12 +69,14 @@ class Replayed:
     """The result of all batches. `refused` maps a key's number to the position (from 0) of its first refused event.
 
     The position is None if it was not looked for (LOCATED_EVENTS_MAX). `troubles` says why there is no verdict.
+    If TLC `is_stopped` by a violation, which is in `Replay.cause_faults`, its canary and its states do not count.
     """
 
     refused: dict[int, int | None] = field(default_factory=dict)
     distinct: int = 0
     expected: int = 0
     canary: bool = True
+    is_stopped: bool = False
     collision: str = ""
     troubles: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
@@ -209,9 +212,13 @@ class Replay:
     def _judge(self, replayed: Replayed, batch: Batch, outcome: tlc.Outcome) -> None:
         reached = _reached(outcome)
         replayed.releases.add(outcome.release)
+        if note := self._refuse_violation(batch, outcome):
+            batch.is_stopped = replayed.is_stopped = True
+            replayed.notes.append(note)
+            return
         if outcome.error is not None or outcome.exit_code != 0:
             replayed.canary = False
-            replayed.troubles.append(self._refuse_violation(batch, outcome) or self._trouble(batch, outcome))
+            replayed.troubles.append(self._trouble(batch, outcome))
             return
         replayed.distinct += outcome.distinct
         if outcome.collision is not None and _probability(outcome.collision) >= _probability(replayed.collision):
@@ -223,7 +230,7 @@ class Replay:
             replayed.canary = False
             replayed.troubles.append(
                 "no trace has an event that the manifest's canaries could corrupt, so nothing shows that a wrong trace "
-                "would be refused; add a canary to the manifest"
+                "would be refused; log one of the fields in `canary`, or add one that is logged"
             )
             return
         if len(batch.events) + 1 in reached:
@@ -244,13 +251,12 @@ class Replay:
         place = cursor - 1 if is_within_event else cursor - 2
         properties = tlc_config.names(self.driver.config, "PROPERTY")
         is_invariant = not properties or outcome.violated in tlc_config.names(self.driver.config, "INVARIANT")
-        is_named = is_invariant or outcome.violated in properties
-        name = outcome.violated if is_named else f"{outcome.violated}, a part of {' or '.join(properties)},"
+        name = outcome.violated if is_invariant else self.driver.violated_property(outcome.violated)
         text = f"{name} does not hold {'after it' if place >= 0 else 'in the initial state'}"
         fault = CauseFault(segment.offset + max(place, 0), "invariant" if is_invariant else "property", text)
         if fault.position <= self.cause_faults.get(segment.key, fault).position:
             self.cause_faults[segment.key] = fault
-        return f"TLC stopped at the violation of {outcome.violated}, before the end of its traces"
+        return "TLC stopped at the first violation of an invariant or a property, so there may be more"
 
     def _trouble(self, batch: Batch, outcome: tlc.Outcome) -> str:
         """Describe why TLC failed and, if it was evaluating an event, which one."""
@@ -303,7 +309,7 @@ class Replay:
     def _expected(self, replayed: Replayed) -> int:
         """How many distinct states there must be: one for each accepted event, and each trace's first."""
         expected = 0
-        for batch, _ in self._running:
+        for batch in (batch for batch, _ in self._running if not batch.is_stopped):
             for segment, events in zip(batch.segments, batch.events, strict=True):
                 place = self._refused.get(segment, len(events))
                 if place is None:

@@ -47,12 +47,15 @@ class Unconstrained(msgspec.Struct, frozen=True):
 
 
 class Checks(msgspec.Struct, frozen=True):
-    """What TLC was given to check of one spec or model, and for each thing that it was not, the reason."""
+    """What TLC was given to check of one spec or model, and for each thing that it was not, the reason.
+
+    With `covers_specification`, that includes Init, Next and every other conjunct of the specification except fairness.
+    """
 
     name: str
     checked: tuple[str, ...]
     not_checked: dict[str, str]
-    has_init_and_next: bool
+    covers_specification: bool
     unconstrained: Unconstrained = Unconstrained()
 
     def lines(self) -> Iterator[str]:
@@ -84,7 +87,7 @@ class Scope(msgspec.Struct, frozen=True):
 
     def claim(self, spec: str) -> str:
         """What it means that a run was accepted."""
-        if self.specs and all(each.has_init_and_next for each in self.specs):
+        if self.specs and all(each.covers_specification for each in self.specs):
             return f"what happened is a behaviour of {spec}"
         return f"each event is allowed by its action in {spec}"
 

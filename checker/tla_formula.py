@@ -7,7 +7,7 @@ is not recognised stays whole.
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from itertools import pairwise
+from itertools import pairwise, takewhile
 from typing import Final, NamedTuple
 
 from checker import tla_source
@@ -18,6 +18,7 @@ _OPENING: Final = ("(", "[", "{", "<<", "LET", "IF")
 _CLOSING: Final = (")", "]", "}", ">>", "IN", "ELSE")
 _GREEDY: Final = ("\\E", "\\A", "\\exists", "\\forall", "LET", "IF", "CASE", "CHOOSE")
 """What these begin extends as far as possible."""
+_CONNECTIVES: Final = (AND, OR, "\\land", "\\lor", "=>", "<=>", "\\equiv", "~>", "-+->")
 _OPERAND_END = re.compile(r"""(?!ENABLED$)\w+|".*"|[)\]}']|>>""")
 
 
@@ -85,6 +86,19 @@ def outermost(text: str) -> Formula | None:
     return _infix(text, outer)
 
 
+def universal(text: str) -> tuple[dict[str, str], str] | None:
+    """The set of each bound name, and the body, if the formula is `\\A x \\in S, ... : body`."""
+    outer = [token for token in _tokens(text) if token.depth == 0]
+    found = _exists(text, outer) if outer and outer[0].text in ("\\A", "\\forall") else None
+    return (dict(found.bounds), found.body) if found else None
+
+
+def connectives(text: str) -> set[str]:
+    """The infix operators of logic that are outside all brackets and quantifiers."""
+    outer = (token.text for token in _tokens(text) if token.depth == 0)
+    return set(takewhile(lambda token: token not in _GREEDY, outer)).intersection(_CONNECTIVES)
+
+
 def body_of(definition: tla_source.Definition) -> str:
     """A definition's formula, without any indented or infix definitions that follow it."""
     text = definition.body
@@ -146,7 +160,7 @@ def _infix(text: str, outer: Sequence[_Token]) -> Junction | If | None:
             break
         if token.text == "=>":
             return If(_between(text, None, token), _between(text, token, None), None)
-        if token.text in (AND, OR, "<=>", "\\equiv"):
+        if token.text in (AND, OR, "<=>", "\\equiv", "~>", "-+->"):
             operators.append(token)
     if {token.text for token in operators} not in ({AND}, {OR}):
         return None

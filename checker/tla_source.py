@@ -16,10 +16,10 @@ from typing import Final
 from checker.libraries import module_texts
 
 COMPARISONS: Final = ("\\subseteq", "\\notin", "\\in", "/=", ">=", "<=", "=<", "=", "#", ">", "<")
-_CONNECTIVES: Final = ("\\/", "/\\", "<=>", "=>", "~", "\\A", "\\E", "IF", "CASE", "LET", "==")
+_CONNECTIVES: Final = ("\\/", "/\\", "<=>", "=>", "~>", "~", "\\A", "\\E", "IF", "CASE", "LET", "==")
 _TOKEN = re.compile(
     r'"(?:[^"\\]|\\.)*"'
-    r"|<<|>>|<=>|=>|==|\|->|->|:>|@@|\\/|/\\|\\[A-Za-z]+|/=|>=|<=|=<|\.\.|[A-Za-z_][A-Za-z0-9_]*|[^\s]"
+    r"|<<|>>|<=>|=>|~>|-\+->|==|\|->|->|:>|@@|\\/|/\\|\\[A-Za-z]+|/=|>=|<=|=<|\.\.|[A-Za-z_][A-Za-z0-9_]*|[^\s]"
 )
 _HEAD: Final = r"(\w+)\s*(?:\(((?:[^()=]|\([_, ]*\))*)\))?\s*==(?!=)"
 _DEFINITION = re.compile(rf"[ \t]*{_HEAD}[ ]?")

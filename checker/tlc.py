@@ -33,6 +33,7 @@ NO_TRACE_MODULE = "-noGenerateSpecTE"
 KILL_WAIT_S = 10.0
 PROBE_TIMEOUT_S = 120.0
 DEADLOCK: Final = "deadlock"
+TEMPORAL: Final = "temporal properties"
 UNKNOWN_RELEASE: Final = Release("unknown", (tlc_defects.LIVENESS_RACE,))
 SHORT_STATES_MAX = 100_000
 # With the higher threshold, Java does not compile what runs only at the start.
@@ -394,7 +395,7 @@ def parse(output: str, exit_code: int, seconds: float) -> Outcome:
         elif code == _DEADLOCK:
             violated = violated or DEADLOCK
         elif code == _TEMPORAL:
-            violated = violated or "temporal properties"
+            violated = violated or TEMPORAL
         elif severity in (_ERROR, _BUG) and (broken := _VIOLATED.search(text)):
             violated = violated or broken.group(1)
         elif severity in (_ERROR, _BUG) and code not in (_BEHAVIOUR_FOLLOWS, _COUNTER_EXAMPLE):

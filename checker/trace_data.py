@@ -7,10 +7,14 @@ number, one event a line. tests/test_pack.py checks that TLC decodes what was pa
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from operator import mul
+from typing import Final
 
 from checker.literals import INTEGER_MAX, literal, model_constants, with_model_values
 from checker.manifest import Kind, Manifest
 from checker.pack import PackedTrace, Packer, Row
+
+UNKNOWN_NODE: Final = "?"
+"""The name of the node of a canary whose field is `node`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +113,8 @@ def _tables(packer: Packer) -> Iterable[str]:
     manifest, ordinals = packer.manifest, packer.ordinals
     nodes = list(packer.traces.node_names if manifest.named_nodes else ordinals.nodes.values())
     if manifest.named_nodes or manifest.spec is not None:
-        yield f"Values_node == {literal(nodes)}\nTraceNodes == {literal(nodes, sets=True)}\n"
+        unknown = [UNKNOWN_NODE] if any(canary.field == "node" for canary in manifest.canaries) else []
+        yield f"Values_node == {literal([*nodes, *unknown])}\nTraceNodes == {literal(nodes, sets=True)}\n"
     for name, domain in manifest.domains.items():
         if domain.type == "enum":
             yield f"Values_{name} == {literal(list(domain.values))}\n"

@@ -127,7 +127,7 @@ def _is_mentioned(manifest: Manifest, source: Source, kind: Kind, name: str) -> 
 
 
 def _compared_variables(manifest: Manifest, source: Source, fields: Collection[EventField]) -> set[str]:
-    """The names on one side of a comparison that has one of these fields on the other, and all names that they use."""
+    """The names on one side of an equation that has one of these fields on the other, and all names that they use."""
     names: set[str] = set()
     for kind in {kind for kind, _ in fields}:
         prefix = r"\b(?:e|traceEvent)\." if manifest.spec else rf"\b{kind}_"
@@ -152,7 +152,7 @@ def _comparisons(formula: str) -> Iterator[tuple[str, str]]:
         case If(_, then, otherwise):
             yield from (*_comparisons(then), *_comparisons(otherwise or ""))
         case _:
-            if (compared := tla_source.comparison(formula)) and compared[1] in ("=", "\\in"):
+            if (compared := tla_source.comparison(formula)) and compared[1] == "=":
                 yield compared[0], compared[2]
 
 

@@ -65,6 +65,7 @@ class Verdict(msgspec.Struct, kw_only=True):
     the run itself reports, and contradictions between its records.
 
     `distinct_states` is what TLC found, `expected_states` what it must find if every event was replayed exactly once.
+    `canary` says whether the canaries were refused; it is None if a violation stopped TLC first.
     """
 
     status: Status
@@ -76,7 +77,7 @@ class Verdict(msgspec.Struct, kw_only=True):
     history: list[HistoryFault]
     distinct_states: int
     expected_states: int
-    canary: bool
+    canary: bool | None
     collision: str
     coverage: dict[str, dict[str, int]]
     never_taken: list[str]
@@ -90,3 +91,14 @@ class Verdict(msgspec.Struct, kw_only=True):
     @property
     def exit_code(self) -> int:
         return EXIT_CODES[self.status]
+
+    @property
+    def has_branched(self) -> bool:
+        """Are there more states than events, in a run whose manifest allows that?"""
+        return self.distinct_states > self.expected_states and not self.reasons
+
+    @property
+    def expectation(self) -> str:
+        """What reports say after the number of distinct states."""
+        count = f"{self.expected_states:,}"
+        return f"(at least {count} expected)" if self.has_branched else f"of {count} expected"

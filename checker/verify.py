@@ -216,7 +216,8 @@ def _judge_history(run_dir: Path, manifest: Manifest, traces: Traces, run: RunFi
 
 
 def _take(verdict: Verdict, replay: Replay, replayed: Replayed) -> None:
-    verdict.canary = replayed.canary and (verdict.canary or not verdict.coverage)
+    earlier = verdict.canary if verdict.coverage else True
+    verdict.canary = replayed.canary and earlier and (None if replayed.is_stopped else True)
     verdict.distinct_states += replayed.distinct
     verdict.expected_states += replayed.expected
     verdict.collision = verdict.collision or replayed.collision

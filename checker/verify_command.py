@@ -146,9 +146,10 @@ def _summarize(console: Console, verdict: Verdict) -> None:
 
 def _print_counts(console: Console, verdict: Verdict) -> None:
     seconds = "  ".join(f"{name} {seconds:.1f}" for name, seconds in verdict.stages.items())
+    canary = {True: "refused", False: "NOT REFUSED", None: "not reached"}[verdict.canary]
     console.print(
-        f"{verdict.events:,} events in {verdict.traces:,} traces; {verdict.distinct_states:,} distinct states of "
-        f"{verdict.expected_states:,} expected; canary {'refused' if verdict.canary else 'NOT REFUSED'}; "
+        f"{verdict.events:,} events in {verdict.traces:,} traces; {verdict.distinct_states:,} distinct states "
+        f"{verdict.expectation}; canary {canary}; "
         f"chance of a collision {verdict.collision or 'unknown'}\nseconds: {seconds}",
         markup=False,
     )

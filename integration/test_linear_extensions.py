@@ -115,7 +115,7 @@ def test_the_orders_of_a_path_are_really_different_ones(orders: Orders) -> None:
 
 
 def test_every_order_of_every_run_is_accepted(orders: Orders) -> None:
-    assert orders.replayed.troubles == []
+    assert orders.replayed.troubles == [] and not orders.replayed.is_stopped
     assert orders.replayed.canary
     assert orders.replayed.distinct == orders.replayed.expected
     wrong = [
@@ -149,4 +149,4 @@ def test_every_order_of_what_is_done_with_the_archive_is_accepted(tmp_path: Path
     stories = [(story.path, story.behaviour()) for story in honest_stories()]
     judged = in_many_orders(load(write(tmp_path / "stories", stories), MANIFEST_OF_ALL), {})
     assert len(judged.orders) >= len(stories) * ORDERS // 2
-    assert (judged.replayed.troubles, judged.replayed.refused) == ([], {})
+    assert (judged.replayed.troubles, judged.replayed.refused, judged.replayed.is_stopped) == ([], {}, False)

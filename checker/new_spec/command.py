@@ -55,9 +55,11 @@ def new_spec_command(
     jar = ["--tlc-jar", str(tlc_jar)] if tlc_jar else []
     verify = shlex.join(["checker", "verify", str(folder / RUN), "--manifest", str(folder / MANIFEST), *jar])
     if as_json:
-        echo_json({"files": sorted(map(str, files)), "events": events, "guessed": guessed, "next": verify})
+        written = sorted(map(str, files))
+        echo_json({"files": written, "events": events, "guessed": guessed, "notes": outline.notes, "next": verify})
         return
     lines = [f"wrote {path}" for path in sorted(files)] + [f"guessed {name} = {text}" for name, text in guessed.items()]
+    lines += (f"note: {note}" for note in outline.notes)
     echo("\n".join([*lines, f"events: {', '.join(events)}", f"next: {verify}"]))
 
 

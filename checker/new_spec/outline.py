@@ -2,7 +2,7 @@
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
@@ -11,7 +11,7 @@ from checker import temporal, tla_source, tlc_config
 from checker.errors import CannotCheck
 from checker.libraries import COMMUNITY, module_texts
 from checker.literals import NULL
-from checker.tla_formula import OR, Exists, Junction, body_of, one_line, outermost
+from checker.tla_formula import AND, OR, Exists, Junction, body_of, one_line, outermost
 from checker.tla_source import Source
 
 _ASSIGNED: Final = re.compile(r"(\w+)\s*(=|<-)\s*(?:\[\s*(\w+)\s*\])?")
@@ -31,7 +31,10 @@ class Action:
 
 @dataclass(frozen=True, slots=True)
 class Outline:
-    """A spec, as far as its traces are concerned. `guessed` are the constants for which no value was given."""
+    """A spec, as far as its traces are concerned. `guessed` are the constants for which no value was given.
+
+    `notes` tell the user where traces are treated differently from the model.
+    """
 
     module: str
     folders: tuple[Path, ...]
@@ -44,6 +47,7 @@ class Outline:
     invariants: Sequence[str]
     properties: Sequence[str]
     model_values: Sequence[str]
+    notes: Sequence[str]
 
 
 def read(module: Path, config: Path | None, given: Mapping[str, str], libraries: Sequence[Path]) -> Outline:
@@ -54,31 +58,56 @@ def read(module: Path, config: Path | None, given: Mapping[str, str], libraries:
     source = tla_source.parse(module_texts([*folders, COMMUNITY]), module.stem)
     settings = _config(config or module.with_suffix(".cfg"), required=config is not None)
     specification = _specification(module, source, settings)
-    init, step = temporal.init_and_next(source, specification)
-    assert step is not None
+    whole = temporal.specification(source, specification)
+    assert whole.next is not None
     assigned, replaced = _constants(settings)
     guessed = {name: _guess(name, source) for name in source.constants if name not in {**assigned, **replaced, **given}}
     # An action that the configuration replaces must be called, not copied.
     opaque = replace(source, definitions={n: d for n, d in source.definitions.items() if n not in {*replaced, *given}})
-    actions = list(_numbered(_actions(opaque, Action("Next", (), step), frozenset())))
+    actions = list(_numbered(_actions(opaque, Action("Next", (), whole.next), frozenset())))
     single = {name: name for name, value in guessed.items() if value == name}
-    loggable, model_values = _loggable(assigned | single)
-    code = "\n".join(tla_source.dependencies(source.texts, module.stem).values())
+    code = "\n".join([*tla_source.dependencies(source.texts, module.stem).values(), *guessed.values()])
     strings = {*re.findall(r'"(\w+)"', code + settings), *re.findall(r"[\[,]\s*(\w+)\s*(?:\|->|:)", code)}
     strings.update(action.name for action in actions)
+    loggable, model_values = _loggable(assigned | single, strings)
     return Outline(
         module=module.stem,
         folders=folders,
         source=source,
         specification=specification,
-        init=init,
+        init=whole.init,
         actions=actions,
         constants=guessed | loggable | replaced | dict(given),
         guessed=list(guessed),
         invariants=tlc_config.names(settings, "INVARIANT"),
         properties=tlc_config.names(settings, "PROPERTY"),
-        model_values=[name for name in model_values if name not in strings],  # a log could not distinguish the two
+        model_values=list(model_values.values()),
+        notes=list(_notes(settings, whole, model_values)),
     )
+
+
+def arguments(source: Source, formula: str) -> Iterator[tuple[str, str]]:
+    """The parameters of the actions that a formula or its conjuncts call, each with its argument if that is a value."""
+    if isinstance(junction := outermost(formula), Junction) and junction.operator == AND:
+        for conjunct in junction.parts:
+            yield from arguments(source, conjunct)
+    elif (called := tla_source.call(formula)) and source.is_action(called[0]) and called[0] in source.definitions:
+        names, given = source.definitions[called[0]].parameters, called[1]
+        for name, argument in zip(names, given, strict=True) if len(names) == len(given) else ():
+            has_bullets = re.search(r"\n\s*(/\\|\\/)", argument)
+            if name.isidentifier() and not has_bullets and not source.is_action(argument):
+                yield name, one_line(argument)
+
+
+def _notes(config: str, whole: temporal.Specification, model_values: Mapping[str, str]) -> Iterator[str]:
+    for keyword, remedy in (("CONSTRAINT", "spec.invariants"), ("ACTION_CONSTRAINT", "spec.properties, as [][A]_vars")):
+        for name in tlc_config.names(config, keyword):
+            yield f"{keyword} {name} is left out, as it only bounds a model; to demand it of traces, add it to {remedy}"
+    for name, logged in model_values.items():
+        if logged != name:
+            yield f'log the model value {name} as "{logged}": "{name}" is also a string, a field or an action'
+    for part in whole.other:
+        yield f"the first run follows only Init and Next, and may violate {one_line(part.text)}"
 
 
 def _config(config: Path, *, required: bool) -> str:
@@ -114,14 +143,22 @@ def _constants(config: str) -> tuple[dict[str, str], dict[str, str]]:
     return found["="], found["<-"]
 
 
-def _loggable(values: Mapping[str, str]) -> tuple[dict[str, str], list[str]]:
-    """The values with model values as a program can log them: one as null, all others as the returned strings."""
+def _loggable(values: Mapping[str, str], strings: Collection[str]) -> tuple[dict[str, str], dict[str, str]]:
+    """The values with model values as a program can log them, and the string for each but the one that is null.
+
+    A model value differs from every string, so it gets another name if its own is among the spec's `strings`.
+    """
     words = dict.fromkeys(word for value in values.values() for word in _STRING_OR_WORD.findall(value))
     names = [word for word in words if word.isidentifier() and word not in ("TRUE", "FALSE")]
     null = next(filter(_NOTHING.fullmatch, names), None)
-    logged = {name: NULL if name == null else f'"{name}"' for name in names}
-    renamed = {name: tla_source.renamed(value, logged) for name, value in values.items()}
-    return renamed, [name for name in names if name != null]
+    logged: dict[str, str] = {}
+    for name in (name for name in names if name != null):
+        text = name
+        while text in strings or text in logged.values():
+            text = f"mv_{text}"
+        logged[name] = text
+    literals = {name: f'"{logged[name]}"' if name in logged else NULL for name in names}
+    return {name: tla_source.renamed(value, literals) for name, value in values.items()}, logged
 
 
 def _guess(name: str, source: Source) -> str:

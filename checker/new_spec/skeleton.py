@@ -19,7 +19,7 @@ from checker.errors import CannotCheck
 from checker.literals import as_json
 from checker.load import COMMON_FIELDS
 from checker.logs import ONLY_NODE
-from checker.new_spec.outline import Action, Outline
+from checker.new_spec.outline import Action, Outline, arguments
 from checker.new_spec.walk import Taken
 from checker.tla_source import renamed
 from checker.tla_value import parse
@@ -57,6 +57,7 @@ class Skeleton:
             libraries=[os.path.relpath(library.resolve(), folder.resolve()) for library in outline.folders],
             observed={_field(name): name + "[e.node]" * (name in self._per_node) for name in outline.source.variables},
             events={each.name: [f for f in self._fields(each).values() if f != "node"] for each in outline.actions},
+            arguments={each.name: self._arguments(each) for each in outline.actions},
             canaries=self._canaries(),
         )
         operators = {
@@ -74,6 +75,19 @@ class Skeleton:
         """The field for each parameter. The first that ranges over the nodes is the node of the event."""
         node = next((name for name, members in action.bounds if members.strip() == self._node_set), None)
         return {name: "node" if name == node else _field(name) for name, _ in action.bounds}
+
+    def _arguments(self, action: Action) -> dict[str, str]:
+        """An optional field, and its value, for each argument that Next computes instead of choosing it from a set."""
+        source, fields = self._outline.source, self._fields(action)
+        names = {"e": "traceBound"} | {name: f"e.{field}" for name, field in fields.items()}
+        found: dict[str, str] = {}
+        for parameter, argument in arguments(source, action.formula):
+            field = _field(parameter)
+            while field in (*fields.values(), *map(_field, source.variables), *found):
+                field = f"arg_{field}"
+            if argument not in fields:
+                found[field] = renamed(argument, names)
+        return found
 
     def _replay(self, action: Action) -> str:
         fields = self._fields(action)
@@ -105,8 +119,11 @@ class Skeleton:
             yield head | {"cause": cause} | parameters | self._changes(step)
             last = node
 
-    def _canaries(self) -> dict[str, str]:
-        """A logged variable for each action. Numbers and strings come first: the other Boolean may be allowed too."""
+    def _canaries(self) -> list[tuple[str, str]]:
+        """For each action a variable and then a parameter or, if it has none, all the variables that it changes.
+
+        Numbers and strings come first: the other Boolean may be allowed too.
+        """
         logged = [
             (type(value) not in (int, str), isinstance(value, bool), step.action.name, field)
             for step in self._steps
@@ -114,10 +131,17 @@ class Skeleton:
         ]
         if not logged:
             raise CannotCheck(f"the steps of {self._outline.module} set no value that a canary could corrupt")
-        canaries: dict[str, str] = {}
+        parameters = {
+            action.name: self._fields(action)[name]
+            for action in self._outline.actions
+            for name, members in reversed(action.bounds)
+            if not re.search(r"\b(BOOLEAN|TRUE)\b", members)
+        }
+        canaries: list[tuple[str, str]] = []
         for _, _, action, field in sorted(logged):
-            canaries.setdefault(action, field)
-        return canaries
+            if (action, field) not in canaries and not (action in parameters and action in dict(canaries)):
+                canaries.append((action, field))
+        return [*canaries, *parameters.items()]
 
 
 def _nodes(outline: Outline) -> tuple[str | None, list[str]]:

@@ -104,7 +104,7 @@ def render(verdict: Verdict, run_dir: Path) -> str:
 
 def summarize(verdict: Verdict, evidence: Evidence) -> Summary:
     """The verdict in words and a few numbers."""
-    bad_states = verdict.distinct_states != verdict.expected_states and verdict.status != "accepted"
+    bad_states = verdict.distinct_states != verdict.expected_states and not verdict.has_branched
     operations = evidence.run.operations
     outcomes = describe_outcomes(evidence.operations) if evidence.operations else ""
     bit = sum(fault.bit for fault in evidence.faults)
@@ -124,14 +124,14 @@ def summarize(verdict: Verdict, evidence: Evidence) -> Summary:
         Count(
             "states found",
             f"{verdict.distinct_states:,}",
-            f"of {verdict.expected_states:,} expected",
+            verdict.expectation,
             "unsure" if bad_states and not verdict.refused else "",
         ),
         Count(
             "canary",
-            "refused" if verdict.canary else "not refused",
+            {True: "refused", False: "not refused", None: "not reached"}[verdict.canary],
             "a trace falsified on purpose: TLC must refuse it",
-            "" if verdict.canary else "unsure",
+            "unsure" if verdict.canary is False else "",
         ),
         Count("collision chance", verdict.collision or "unknown"),
     ]

@@ -86,6 +86,31 @@ def test_a_deadlock_is_an_error_unless_it_is_switched_off(
     assert code == expected[0] and expected[1] in output and "TLC 2." in output
 
 
+@pytest.mark.parametrize(
+    ("checks", "code", "expected"),
+    [
+        ("CHECK_DEADLOCK FALSE INVARIANT Small", 0, "Own: checked: Small"),
+        ("CHECK_DEADLOCK FALSE PROPERTY Ends", 1, "model Own: a temporal property is violated: Ends"),
+        ("", 1, "model Own: deadlock reached"),
+    ],
+)
+def test_any_module_is_checked_without_twins_or_a_number_of_states(
+    counter: Write, monkeypatch: pytest.MonkeyPatch, checks: str, code: int, expected: str
+) -> None:
+    monkeypatch.chdir(counter())
+    Path("Own.tla").write_text("---- MODULE Own ----\nEXTENDS CounterMC\nEnds == <>(x = 3)\n====\n")
+    Path("Own.cfg").write_text(f"SPECIFICATION Spec CONSTANT Top = 3 {checks}")
+    result = CliRunner().invoke(app, ["model", "Own.tla", "--library", "tla"])
+    assert result.exit_code == code and expected in result.output and "twin" not in result.output
+
+
+def test_without_a_file_of_twins_the_command_for_one_model_is_suggested(counter: Write) -> None:
+    specs = counter()
+    (specs / "twins" / "counter.toml").unlink()
+    code, output = run_command(specs)
+    assert code == 2 and "CounterMC.tla --config" in output
+
+
 def test_a_spec_that_is_as_it_should_be_exits_with_0(counter: Write) -> None:
     code, output = run_command(counter())
     assert "model small 4" in output
@@ -94,7 +119,8 @@ def test_a_spec_that_is_as_it_should_be_exits_with_0(counter: Write) -> None:
 
 
 def test_a_violated_invariant_exits_with_1_and_shows_the_behaviour(counter: Write) -> None:
-    code, output = run_command(counter(config=CONFIG.replace("Top = 3", "Top = 1")))
+    code, output = run_command(counter(config=CONFIG.replace("Top = 3", "Top = 1"), twins="twin = []"))
+    assert "no twin breaks it" not in output and "models: 0 of 1 passed" in output
     assert "Small is violated" in output and "x = 2" in output
     assert code == 1
 

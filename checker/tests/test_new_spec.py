@@ -21,6 +21,15 @@ Step == \E e \in 1..2 : /\ seq > 0 /\ seq' = seq - e
 Spec == Start /\ [][Step]_<<seq, seen>>
 ====
 """
+CACHE = r"""---- MODULE Cache ----
+CONSTANTS Node, Free
+VARIABLES last, known
+Init == last \in {"Free", "old"} /\ known = {1, 2}
+Clear(n) == last' = Free /\ UNCHANGED known
+Read(n, key, value) == UNCHANGED <<last, known>>
+Next == \E n \in Node : Clear(n) \/ \E key \in known : Read(n, key, last)
+====
+"""
 IDIOMS = {
     "Base.tla": r"""---- MODULE Base ----
 EXTENDS Integers
@@ -68,6 +77,34 @@ def test_common_idioms_are_understood_and_properties_carried_over(tmp_path: Path
     result = CliRunner().invoke(app, new_spec(tmp_path / "Idioms.tla", tmp_path / "out"))
     assert result.exit_code == 0, result.output
     assert "Init, Next, Grows" in result.stdout and "not checked: Ends" in result.stdout
+
+
+@pytest.fixture(scope="module")
+def cache_manifest(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    folder = tmp_path_factory.mktemp("cache")
+    (folder / "Cache.tla").write_text(CACHE)
+    (folder / "Cache.cfg").write_text("CONSTANTS Node = {a, b} Free = Free CONSTRAINT Init ACTION_CONSTRAINT Next")
+    return Path(new_spec(folder / "Cache.tla", folder / "out")[-1])
+
+
+@pytest.mark.gate
+def test_what_differs_from_the_model_is_noted(cache_manifest: Path) -> None:
+    for note in (" CONSTRAINT Init is left out", "ACTION_CONSTRAINT Next is left out", 'Free as "mv_Free"'):
+        assert note in cache_manifest.read_text()
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize(("value", "exit_code"), [("mv_Free", 0), ("Free", 1)])
+def test_a_trace_with_only_parameters_is_checked_including_those_that_next_computes(
+    cache_manifest: Path, tmp_path: Path, value: str, exit_code: int
+) -> None:
+    events = [{"seq": 1, "event": "Clear"}, {"seq": 2, "event": "Read", "key": 1, "value": value}]
+    lines = (json.dumps({"node": "a", "incarnation": 1, "cause": [], **event}) + "\n" for event in events)
+    (tmp_path / "traces").mkdir()
+    (tmp_path / "traces" / "a.1.ndjson").write_text("".join(lines))
+    result = CliRunner().invoke(app, ["verify", str(tmp_path), "--manifest", str(cache_manifest)])
+    assert result.exit_code == exit_code, result.output
+    assert "not compared with any field: known\n" in result.stdout and "distinct states (at least" in result.stdout
 
 
 @pytest.mark.deep

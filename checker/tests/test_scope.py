@@ -33,6 +33,13 @@ Next == Reset \/ \E step \in 1..2 : n < 3 /\ Add(step, 0)
 T == INSTANCE Ticks WITH t <- n
 Refines == T!Fair
 Slow == [][n' < 3]_n
+Base == Init /\ [][Next]_<<n, sum>>
+Never(k) == \A i \in {0} : [](n + i # k)
+Avoids == Init /\ \A i \in {3, 4} : Never(i)
+Stays == \A i, j \in {2} : /\ WF_n(Next)
+                           /\ [][\/ n # i
+                                 \/ n' = j]_n
+Odd == Init /\ ~<>(n = 3)
 Ends == <>(n = 3)""",
 }
 TEXTS = {name: f"---- MODULE {name} ----\nEXTENDS Integers\n{body}\n====\n" for name, body in MODULES.items()}
@@ -71,10 +78,18 @@ def test_a_step_outside_next_is_refused_with_the_guard_that_forbids_it(tmp_path:
 
 
 @pytest.mark.gate
-@pytest.mark.parametrize("name", ["Slow", "Refines"])
-def test_a_step_that_violates_a_property_is_refused(tmp_path: Path, name: str) -> None:
-    [refusal] = judge(tally(tmp_path, f'properties = ["Ends", "{name}"]'), {"n": 1}, {}, {}).refused
-    assert (refusal.rule, refusal.line) == ("property", 3) and name in refusal.text
+@pytest.mark.parametrize(
+    ("spec", "name"),
+    [
+        *((f'properties = ["Ends", "{name}"]', name) for name in ("Slow", "Refines", "Avoids")),
+        ("specification = 'Stays /\\ Base'", "in the specification"),
+    ],
+)
+def test_a_step_that_violates_a_property_is_refused(tmp_path: Path, spec: str, name: str) -> None:
+    verdict = judge(tally(tmp_path, spec), {"n": 1}, {}, {})
+    [refusal] = verdict.refused
+    assert (refusal.rule, refusal.line) == ("property", 3) and name in refusal.text and "Trace" not in refusal.text
+    assert (verdict.reasons, verdict.canary) == ([], None)
 
 
 @pytest.mark.gate
@@ -92,9 +107,14 @@ def test_a_vector_clock_overrules_the_order_of_lines(tmp_path: Path) -> None:
         ('init = ["n = 2", "sum = 0"]', ["Init"], False),
         ('constants = { Next = "TRUE" }', ["Next", "the definition of Next"], False),
         ('properties = ["Slow", "Ends", "Refines"]', ["Ends", "the liveness part of Refines"], True),
+        ('properties = ["Avoids", "Odd"]', ["`~<>(n = 3)` in Odd"], True),
+        ("specification = 'Base /\\ Slow /\\ Stays'", [], True),
+        ("specification = 'Base /\\ Odd'", ["`~<>(n = 3)` in the specification"], False),
+        ("specification = 'Base /\\ Ends'", ["`<>(n = 3)` in the specification"], False),
+        ("definitions = 'Spec == Base \\/ Slow'", ["`Spec` in the specification"], False),
     ],
 )
-def test_a_run_is_called_a_behaviour_only_if_init_and_next_are_checked(
+def test_a_run_is_called_a_behaviour_only_if_the_whole_specification_is_checked(
     tmp_path: Path, spec: str, not_checked: list[str], is_behaviour: bool
 ) -> None:
     checks = driver_of(manifests.read(tally(tmp_path, spec))).checks
@@ -107,7 +127,7 @@ def test_a_trace_module_written_by_hand_checks_next_only_as_a_property(lock: Loc
     module, config = lock.manifest.with_name("Lock.tla"), lock.manifest.with_name("LockTrace.cfg")
     module.write_text(module.read_text().replace("====", "Spec == fence = 0 /\\ [][Make(1)]_fence\n====", 1))
     config.write_text(config.read_text() + line)
-    assert driver_of(manifests.read(lock.manifest)).checks.has_init_and_next == bool(line)
+    assert driver_of(manifests.read(lock.manifest)).checks.covers_specification == bool(line)
 
 
 @pytest.mark.parametrize(
@@ -115,17 +135,26 @@ def test_a_trace_module_written_by_hand_checks_next_only_as_a_property(lock: Loc
     [
         ("Init /\\ Slow", "initial action"),
         ('[](<<>> # <<"<>">> /\\ CASE n = 0 -> <<>> [] OTHER -> TRUE)', "invariant"),
-        ("Refines", "initial action liveness"),
+        ("Refines", "initial action fairness"),
         ("[]Ends", "liveness"),
-        ("[](n = 1 => [](n > 0))", "liveness"),
-        ("\\A i \\in 1..2 : [](n # i)", "liveness"),
-        ("Init => T!Spec", "liveness"),
-        ("n = 1 ~> n = 2", "liveness"),
-        ("Unknown", "liveness"),
+        ("[](n = 1 => Ends)", "liveness"),
+        ("n = 1 /\\ sum = 1 ~> n = 2", "liveness"),
+        ("Avoids /\\ Stays", "initial invariant fairness action"),
+        ("\\A i \\in 1..n : [](sum # i)", "unrecognised"),
+        ("\\E i \\in 1..2 : Never(i)", "unrecognised"),
+        ("[](n = 1 => [](n > 0))", "unrecognised"),
+        ("[](n = 1) <=> Init", "unrecognised"),
+        ("WF_n(Next) \\land Slow", "unrecognised"),
+        ("Init => T!Spec", "unrecognised"),
+        ("Unknown", "unrecognised"),
     ],
 )
 def test_only_what_tlc_checks_step_by_step_counts_as_safety(formula: str, kinds: str) -> None:
     assert [part.kind for part in temporal.parts(tla_source.parse(TEXTS, "Tally"), formula)] == kinds.split()
+
+
+def test_tlc_needs_its_liveness_algorithm_for_a_property_that_was_not_rewritten() -> None:
+    assert not temporal.is_safety(tla_source.parse(TEXTS, "Tally"), "Avoids")
 
 
 @pytest.mark.gate

@@ -53,7 +53,7 @@ def refused_by_tlc(run: Path) -> dict[str, str]:
     with Replay(manifest, traces, tlc.locate(None), jvms=1) as replay:
         replay.start(by_key(traces, linear_extension(traces)))
         replayed = replay.finish()
-        assert replayed.troubles == []
+        assert replayed.troubles == [] and not replayed.is_stopped
         for key, place in replayed.refused.items():
             assert place is not None
             refused[key] = place
