@@ -6,7 +6,6 @@ import shutil
 import statistics
 import subprocess
 import tempfile
-import time
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -14,6 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from ci.bench.cluster import cpu_s
 from integration.closed_nodes import ClosedNodes
 from integration.cluster import Reply, running
 from integration.test_engines import engine
@@ -36,10 +36,10 @@ class _Node(ClosedNodes):
 
     @contextmanager
     def measuring(self, what: str) -> Iterator[None]:
-        clock = ~self.pid("n1") << 3 | 2  # Linux's CPU clock of that process
-        began_s = time.clock_gettime(clock)
+        node = self.pid("n1")
+        began_s = cpu_s(node)
         yield
-        print(f"{what}: {(time.clock_gettime(clock) - began_s) * 1000:.0f} ms of the node's CPU time")
+        print(f"{what}: {(cpu_s(node) - began_s) * 1000:.0f} ms of CPU time, in the node and its workers")
 
 
 def main() -> None:

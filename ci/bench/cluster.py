@@ -20,6 +20,13 @@ START_S = 60.0
 TICKS_S = os.sysconf("SC_CLK_TCK")
 
 
+def cpu_s(pid: int) -> float:
+    """CPU seconds used so far, user and system, by a process and its children, running or ended. See proc(5)."""
+    ticks = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:15]
+    children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
+    return sum(map(int, ticks)) / TICKS_S + sum(cpu_s(int(child)) for child in children)
+
+
 @dataclass
 class Target:
     """A server that answers PUT and GET under `base`; `metrics` are the `/_metrics` URLs of its nodes, if any."""
@@ -35,11 +42,7 @@ class Target:
 
     def cpu_s(self) -> float:
         """CPU seconds used so far, user and system, by all its processes."""
-        total = 0
-        for process in self.processes:
-            fields = Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()
-            total += int(fields[11]) + int(fields[12])
-        return total / TICKS_S
+        return sum(cpu_s(process.pid) for process in self.processes)
 
     def peak_mib(self) -> float:
         """The highest peak memory of any of its processes."""
