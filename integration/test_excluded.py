@@ -11,6 +11,8 @@ from impl.cluster.handshake import NodeIdentity
 from impl.cluster.peers import Peers
 from impl.cluster.secret import Secret
 from impl.cluster.tests.rig import KnownDouble, endpoint_of
+from impl.config.agreed import agreed_values
+from impl.config.file import load
 from impl.errors import PeerError
 from integration.cluster import SECRET, Nodes, running
 from integration.test_disk_lost import back
@@ -31,10 +33,11 @@ async def exclude(nodes: Nodes, node: str, cluster_id: str) -> None:
 
     If the node itself dials one of them meanwhile, that closes this connection, and the caller must try again.
     """
+    identity = NodeIdentity(node, 1, cluster_id, agreed_values(load(nodes.config(node), {})))
     for other in nodes.names:
         if other == node:
             continue
-        endpoint = endpoint_of(NodeIdentity(node, 1, cluster_id), (other,), KnownDouble(2), Secret(SECRET))
+        endpoint = endpoint_of(identity, (other,), KnownDouble(2), Secret(SECRET))
         peers = Peers(endpoint, {other: ("127.0.0.1", nodes.ports[other])})
         peers.open()
         with suppress(PeerError, TimeoutError):
