@@ -1,15 +1,21 @@
 """Settings that safety depends on are agreed by the cluster, and a node that differs does not serve."""
 
+import asyncio
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
+from types import SimpleNamespace
+from typing import cast
 
 import pytest
 
 from ci.reference.configuration import fields
+from impl.cluster.peers import Peers
+from impl.cluster.wire import Life
 from impl.config.agreed import AGREED
 from impl.doors import RealDisk
-from impl.node.life.settings_record import SettingsRecord
+from impl.errors import PeerError
+from impl.node.life.settings_record import Presenting, SettingsRecord
 from integration.cluster import Nodes, running, wait_until
 from integration.logged import Logged, contents
 from tracegen.backend.spawning import free_ports
@@ -140,6 +146,26 @@ def test_a_node_serves_only_with_values_that_the_cluster_has(
         if value.isupper():
             record.confirm()
     assert record.may_serve(("n2", "n3"), agreeing, is_disputed) == serves
+
+
+@pytest.mark.parametrize(
+    ("polls", "agreeing"),
+    [("11", ""), ("11 11", "ab"), ("1- 1- -1 -1", "b"), ("11 21", "b"), ("11 21 21", "ab"), ("1- S-", "a")],
+)
+def test_new_values_count_only_while_peers_present_them_together(polls: str, agreeing: str) -> None:
+    """Each poll has the numbers of the links to the peers a and b. `-`: there is none. `S`: the peer serves."""
+    links: dict[str, str] = {}
+
+    async def ask_life(node: str, timeout_s: float) -> Life:
+        if links[node] == "-":
+            raise PeerError("no link")
+        return Life(1, is_serving=links[node] == "S")
+
+    presenting, peers = Presenting(), cast(Peers, SimpleNamespace(ask_life=ask_life, link_to=links.get))
+    for poll in polls.split():
+        links.update(zip("ab", poll, strict=True))
+        asyncio.run(presenting.poll(peers, "ab", 1))
+    assert presenting.agreeing.keys() == set(agreeing)
 
 
 @dataclass

@@ -42,7 +42,7 @@ async def exclude(nodes: Nodes, node: str, cluster_id: str) -> None:
         peers.open()
         with suppress(PeerError, TimeoutError):
             async with asyncio.timeout(2):
-                while peers._control[other]._link is None:  # noqa: ASYNC110 - what is waited for has no event
+                while peers.link_to(other) is None:  # noqa: ASYNC110 - what is waited for has no event
                     await asyncio.sleep(0.01)
                 await peers.meet(other, 2, "", None, 5.0)
         await peers.close()

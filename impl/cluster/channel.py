@@ -113,6 +113,11 @@ class Channel:
         """Is there a link, and has the node sent anything on it?"""
         return self._link is not None and self._link.has_received
 
+    @property
+    def link(self) -> Link | None:
+        """The current link, if there is one."""
+        return self._link
+
     def sweep(self, now_s: float) -> None:
         """Fail the requests whose deadline has passed."""
         if not self._pending:

@@ -208,6 +208,10 @@ class Peers:
         payload = wire.encode(wire.AskLife(self._identity.node_id))
         return wire.decode_life((await self._control[node].converse(Kind.ASK_LIFE, payload, timeout_s))[2])
 
+    def link_to(self, node: str) -> object:
+        """An object that stays the same until the control link to a node ends; None if there is no link."""
+        return self._control[node].link
+
     def has_refused(self, node: str) -> bool:
         """Did the last attempt to reach a node fail at once, as if nothing listened there?"""
         return self._control[node].has_refused

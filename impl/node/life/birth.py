@@ -35,7 +35,7 @@ from impl.cluster.wire import Hello, Life
 from impl.config.settings import Settings
 from impl.doors import Clock, Network, Random
 from impl.errors import ConfigError, PeerError
-from impl.node.life.settings_record import SettingsRecord
+from impl.node.life.settings_record import Presenting, SettingsRecord
 from impl.node.moving.addresses import addresses
 from impl.node.topology import Topology, topology_of
 from impl.protocol.membership import Membership
@@ -114,6 +114,7 @@ class Uninitialised:
         self._others = topology.others
         self._clock = clock
         self._answers: dict[str, Life] = {}
+        self._presenting = Presenting()
         self._peers = Peers(endpoint, dialled_at)
         self._door = Door(endpoint, self._others, None, self._peers.dialled_by)
         self.epochs.follow(lambda _: self._peers.follow(self._addresses()))
@@ -134,7 +135,8 @@ class Uninitialised:
     @property
     def why(self) -> str:
         """For operators: why the node does not serve, and which nodes it waits for."""
-        silent = [node for node in self._others if node not in self._answers]
+        heard = self._answers if self.has_agreed_settings else self._agreeing
+        silent = [node for node in self._others if node not in heard]
         faults = "; ".join(f"{node}: {fault}" for node, fault in self._peers.faults().items() if node in silent)
         if self._store.is_initialised and not self.has_agreed_settings:
             changed = ", ".join(self._agreed.changed) or "the agreed settings"
@@ -160,8 +162,13 @@ class Uninitialised:
     @property
     def has_agreed_settings(self) -> bool:
         """Is it known that the cluster has this node's settings? A peer answers only if it has the same."""
-        agreeing = {node: answer.is_serving for node, answer in self._answers.items()}
-        return self._agreed.may_serve(self._others, agreeing, self._counters.refused["settings"] > 0)
+        return self._agreed.may_serve(self._others, self._agreeing, self._counters.refused["settings"] > 0)
+
+    @property
+    def _agreeing(self) -> Mapping[str, bool]:
+        if self._agreed.is_withdrawn:
+            return self._presenting.agreeing
+        return {node: answer.is_serving for node, answer in self._answers.items()}
 
     async def agree_on_settings(self) -> None:
         """Wait until `has_agreed_settings`, however long that takes."""
@@ -201,6 +208,8 @@ class Uninitialised:
         log_at_s = self._clock.monotonic_s() + ANSWER_S  # a short wait is normal, and not worth a warning
         while not is_done():
             await asyncio.gather(*(self._ask(node, ANSWER_S) for node in self._others if node not in self._answers))
+            if self._agreed.is_withdrawn and not self.has_agreed_settings:
+                await self._presenting.poll(self._peers, self._others, ANSWER_S)
             if not is_done():
                 await self._clock.sleep(AGAIN_S)
                 if self._clock.monotonic_s() >= log_at_s:
