@@ -143,6 +143,10 @@ class RottenRows(Exception):
         self.rows = tuple(rows)
 
 
+class FilesRemoved(InternalError):
+    """An open file was deleted or replaced. It can still be read and written, but the next start would not find it."""
+
+
 class RottenPages(InternalError):
     """Something other than single rows has rotted; `Engine.repair` may help."""
 
@@ -158,7 +162,7 @@ class View(Protocol):
         ...
 
     def page(self, after: str, limit: int, *, with_bodies: bool) -> list[Loaded | RottenRow]:
-        """The next `limit` rows after a path. Bodies are read and verified only if asked for."""
+        """The next `limit` rows after a path. With bodies, they are verified, and read past the engine's cache."""
         ...
 
     def tombstones(self, after: str, limit: int) -> list[Loaded | RottenRow]:

@@ -15,7 +15,7 @@ import msgspec
 from impl.errors import AmberioError, NotReady
 from impl.model import AcceptedPage, Ballot, Head, Rows, SetAside, Unshipped, present
 from impl.storage import lives, walks
-from impl.storage.engine import Batch, RottenPages, RottenRow, RottenRows, Scan, View, as_error
+from impl.storage.engine import Batch, FilesRemoved, RottenPages, RottenRow, RottenRows, Scan, View, as_error
 from impl.storage.listing import SCAN_BYTES_MAX
 from impl.storage.opened import OpenedDisk
 from impl.storage.slotlets import Slotlet, path_hash, slotlets_of
@@ -192,7 +192,7 @@ class Queries(OpenedDisk):
     def _failed(self, error: BaseException) -> AmberioError:
         """Translate an error for the caller. A disk that cannot be repaired is taken out of service."""
         failed = as_error(error)
-        if isinstance(error, RottenPages):
+        if isinstance(error, RottenPages | FilesRemoved):
             self._stop_if_unknowable(failed)
         return failed
 

@@ -1,6 +1,6 @@
 """The engine `sqlite`: implements `impl/storage/engine.py`, which documents it, and translates APSW's errors."""
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Final
@@ -9,7 +9,7 @@ import apsw
 
 from impl.errors import ConfigError
 from impl.model import AcceptedPage, Ballot, Register, Rows, SetAside, Unshipped
-from impl.storage.engine import Batch, DiskState, Loaded, RottenRow, Scan, Waiting
+from impl.storage.engine import Batch, DiskState, FilesRemoved, Loaded, RottenRow, Scan, Waiting
 from impl.storage.layout import replacement
 from impl.storage.sqlite import database, mending, pages, scans
 from impl.storage.sqlite.transactions import transaction
@@ -25,12 +25,30 @@ def _translated() -> Iterator[None]:
         raise database.as_error(error) from error
 
 
-class SqliteView:
-    """Reads through one connection, which it closes unless it `is_borrowed`."""
+def _inode(file: Path) -> int | None:
+    try:
+        return file.stat().st_ino
+    except OSError:
+        return None
 
-    def __init__(self, connection: apsw.Connection, *, is_borrowed: bool = False) -> None:
+
+class SqliteView:
+    """Reads through one connection, which it closes unless it `is_borrowed`.
+
+    `inodes` identifies the files that were opened; it is empty for a simulated disk.
+    """
+
+    def __init__(
+        self, connection: apsw.Connection, inodes: Mapping[Path, int | None], *, is_borrowed: bool = False
+    ) -> None:
         self.connection = connection
+        self._inodes = inodes
         self._is_borrowed = is_borrowed
+
+    def _check_files_exist(self) -> None:
+        for file, inode in self._inodes.items():
+            if _inode(file) != inode:
+                raise FilesRemoved(f"{file} was deleted, replaced or made inaccessible while the node ran")
 
     @_translated()
     def read_all(self, paths: Sequence[str]) -> dict[str, Register]:
@@ -38,6 +56,9 @@ class SqliteView:
 
     @_translated()
     def page(self, after: str, limit: int, *, with_bodies: bool) -> list[Loaded | RottenRow]:
+        if with_bodies and self._inodes:
+            self._check_files_exist()
+            self.connection.release_memory()
         return database.page(self.connection, after, limit, with_bodies=with_bodies)
 
     @_translated()
@@ -117,7 +138,9 @@ class Sqlite(SqliteView):
     def __init__(
         self, file: Path, *, vfs: str | None = None, log_pages_max: int | None = None, may_migrate: bool = True
     ) -> None:
-        super().__init__(database.open_database(file, vfs=vfs, may_migrate=may_migrate))
+        connection = database.open_database(file, vfs=vfs, may_migrate=may_migrate)
+        files = (file, Path(f"{file}-wal")) if vfs is None else ()
+        super().__init__(connection, {each: _inode(each) for each in files})
         self.place = file
         self.has_snapshots = vfs is None
         self._vfs = vfs
@@ -144,12 +167,14 @@ class Sqlite(SqliteView):
             if batch.agreed:
                 scans.agree_on_deletions(self.connection, batch.agreed)
 
-        return database.commit(self.connection, write_all)
+        sync_s = database.commit(self.connection, write_all)
+        self._check_files_exist()
+        return sync_s
 
     def open_view(self) -> SqliteView:
         if self._vfs is not None:
-            return SqliteView(self.connection, is_borrowed=True)
-        return SqliteView(database.open_database(self.place, read_only=True))
+            return SqliteView(self.connection, self._inodes, is_borrowed=True)
+        return SqliteView(database.open_database(self.place, read_only=True), self._inodes)
 
     def checkpoint_in_s(self, log_bytes_max: int | None) -> float | None:
         is_too_long = log_bytes_max is not None and self._log_pages * pages.PAGE_BYTES >= log_bytes_max

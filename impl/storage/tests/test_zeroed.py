@@ -10,8 +10,9 @@ import apsw
 import pytest
 
 from impl.doors import RealDisk
+from impl.errors import AmberioError
 from impl.model import Ballot, Register, vacant
-from impl.storage.engine import Batch, Engine, RottenRow
+from impl.storage.engine import Batch, Engine, RottenPages, RottenRow
 from impl.storage.files import Files
 from impl.storage.keyvalue.engine import KeyValueEngine
 from impl.storage.sqlite import database
@@ -117,3 +118,27 @@ def test_the_own_records_of_the_engine_files_are_checked_and_written_again(
         engine.repair(lambda _: 0, keep=False)
     with closing(KeyValueEngine(Files(tmp_path, RealDisk()))) as again:
         assert again.state() == engine.state()
+
+
+def test_rows_that_were_read_before_are_verified_from_the_file(intact: Path, tmp_path: Path) -> None:
+    with closing(Sqlite(file := Path(shutil.copy(intact, tmp_path)))) as engine, closing(engine.open_view()) as view:
+        assert len(view.page("", 1000, with_bodies=True)) == len(BODIES)
+        file.write_bytes(intact.read_bytes().replace(b"small", b"SMALL"))
+        with pytest.raises(RottenPages):
+            view.page("", 1000, with_bodies=True)
+
+
+@pytest.mark.parametrize("name", ["registers.db", "registers.db-wal"])
+@pytest.mark.parametrize("writes", [True, False])
+def test_a_disk_whose_open_file_is_replaced_neither_acknowledges_nor_verifies(
+    tmp_path: Path, name: str, writes: bool
+) -> None:
+    async def story() -> None:
+        async with opened(tmp_path) as store:
+            await store.apply("a", 0, accepting("a", 7, b"body"))
+            shutil.move(shutil.copy(tmp_path / name, tmp_path / "copy"), tmp_path / name)
+            with pytest.raises(AmberioError, match="replaced"):
+                await (store.apply("b", 0, accepting("b", 7, b"body")) if writes else store.check_page("", 10))
+            assert store.is_failed
+
+    asyncio.run(story())
