@@ -32,6 +32,7 @@ class Drill:
             self._proved.clear()
         for _ in range(ATTEMPTS_MAX):
             trimmed, purged = (await around.log.fetch(0, 0)).marks.trimmed, tier.hot.state.purged
+            known = tier.cold.manifest.version
             manifest, _ = await cold.refresh()  # after the marks that must not be above its HWM
             problems = [*breaks(manifest.runs), *await self._problems_of_runs(cold, manifest)]
             if problems and not set(manifest.runs) <= set((await cold.refresh())[0].runs):
@@ -42,6 +43,7 @@ class Drill:
             faults = {
                 f"the log was trimmed up to {trimmed}, but the archive ends at {hwm}": trimmed > hwm,
                 f"this node has purged up to {purged}, but the archive ends at {hwm}": purged > hwm,
+                f"the archive's manifest went back from version {known}": manifest.version < known,
                 f"the archive ends at {hwm}, above the log's low-water mark {marks.lwm}": hwm > marks.lwm,
                 f"the log ends at {marks.last}, but this node has applied {applied}": applied > marks.last,
                 f"the log has another entry {hwm} than the archive": (

@@ -154,6 +154,7 @@ class Shipper:
         is_short = marks.size_bytes > self._settings.bytes_max // 2
         seq = max((seq for due_s, seq in self._to_trim if is_short or due_s <= now_s), default=0)
         if seq > marks.trimmed:
+            await self._tier.cold.refresh()  # raises LogGap if the archive has lost its manifest since the shipment
             self._around.trace.emit("Trim", seq=seq)
             self._tier.applier.marks = await self._around.log.trim(seq)
         while self._to_trim and self._to_trim[0][1] <= seq:
