@@ -249,3 +249,59 @@ def test_a_rebuilt_bucket_grants_nothing_until_all_its_settings_are_restored(tmp
         nodes.rebuild()
         nodes.json("restore", "config", backup)
         assert not readable(), "an imported object that was made private stays so"
+
+
+def test_a_rebuild_grants_nothing_by_tags_or_owners_that_the_archive_lacks(tmp_path: Path) -> None:
+    nodes, backup = site(tmp_path), tmp_path / "backup.json"
+    reads = {"Principal": "*", "Action": "s3:GetObject", "Resource": f"{S3}tagged/*"}
+    secret = {"Effect": "Deny", "Condition": {"StringEquals": {"s3:ExistingObjectTag/class": "secret"}}}
+    keys = {"plain": "", "long": "class=secret" + "".join(f"&{number}={'x' * 250}" for number in range(9))}
+
+    def public() -> set[str]:
+        return {key for key in keys if nodes.ask_as("anonymous", "GET", f"/tagged/{key}").status == 200}
+
+    with running(nodes):
+        alice = nodes.client(account="alice")
+        for bucket in ("tagged", "reused"):
+            alice.create_bucket(Bucket=bucket)
+        alice.put_bucket_policy(Bucket="tagged", Policy=document(reads | {"Effect": "Allow"}, reads | secret))
+        for key, tags in keys.items():
+            alice.put_object(Bucket="tagged", Key=key, Tagging=tags)
+        nodes.json("backup", "config", backup)
+        for who, method, path in (
+            ("alice", "DELETE", "/reused"),
+            ("bob", "PUT", "/reused"),
+            ("bob", "PUT", "/reused/k"),
+        ):
+            assert nodes.ask_as(who, method, path, b"").status < 300
+
+        nodes.rebuild()
+        ended = nodes.amberio("restore", "config", backup, "--json", "--replace")
+        assert (ended.code, ended.json["/b/reused"], public()) == (1, "unconfirmed", {"plain"})
+        assert nodes.ask_as("alice", "GET", "/reused/k").status == 403
+        alice.put_object_tagging(
+            Bucket="tagged", Key="plain", Tagging={"TagSet": [{"Key": "class", "Value": "secret"}]}
+        )
+        nodes.json("archive", "restore", "tagged/long")
+        nodes.json("archive", "ship", "tagged/long")
+
+        nodes.rebuild()
+        nodes.json("restore", "config", backup, "--same-owner", "tagged", "--same-owner", "reused")
+        assert not public()
+        alice.delete_object_tagging(Bucket="tagged", Key="long")
+        assert public() == {"long"}
+
+
+@pytest.mark.deep
+def test_a_log_whose_archive_is_lost_is_reported_and_not_trimmed(tmp_path: Path) -> None:
+    nodes = site(tmp_path, logged=("logged",), settings={"trim_after_s": 10})
+    with running(nodes):
+        wait_until(lambda: nodes.request("PUT /logged").status == 200)
+        wait_until(lambda: (status := nodes.status())["hwm"] == status["last"])
+        next(tmp_path.glob("archive/**/*amberio-log*")).rename(tmp_path / "lost")
+        assert nodes.amberio("durability").code == 1
+        wait_until(lambda: b"s3_shipping_errors_total 0" not in nodes.request("GET /_metrics").body)
+        nodes.close()
+        shutil.rmtree(tmp_path / "disks")
+        nodes.start()
+        wait_until(lambda: nodes.request("HEAD /logged").status == 200)

@@ -34,10 +34,11 @@ _NOTHING_KNOWN: Final[Context] = {}
 
 
 class StoredObject(msgspec.Struct, frozen=True):
-    """What access can depend on in an object, or in one of its versions."""
+    """What access can depend on in an object, or in one of its versions. `lacks_tags`: its tags are unknown."""
 
     acl: Acl = PRIVATE
     tags: Mapping[str, str] = {}
+    lacks_tags: bool = False
 
 
 NEW_OBJECT: Final = StoredObject()
@@ -125,7 +126,8 @@ class Authorizer:
         shared: dict[Condition, bool] = {}
         if principal.keys or (policy is not None and policy.keys):
             known, shared = self._known(action, version_id, if_match, stored)
-        resource, lacks_tags = resource_of(self.bucket.name, key), stored is None and action in ON_STORED
+        resource = resource_of(self.bucket.name, key)
+        lacks_tags = (stored is None or stored.lacks_tags) and action in ON_STORED
         request = AccessRequest(
             action, resource, principal.names, known, shared, principal.account_names, lacks_tags, self._waived
         )

@@ -18,7 +18,7 @@ from impl.archive import encrypted
 from impl.archive.bucket import Label
 from impl.archive.face import CONTENT_TYPE, HEADERS, Archived, check_headers, check_metadata
 from impl.errors import InvalidArgument
-from impl.model import Attributes, Head
+from impl.model import STATE_START, Attributes, Head
 from impl.protocol.tiering import Seen, write_of
 
 CLUSTER: Final = "amberio-cluster"
@@ -29,9 +29,12 @@ WRITE: Final = "amberio-write"
 KEPT: Final = {f"amberio-{name}": name for name in (*HEADERS, "x-amz-website-redirect-location")}
 """Metadata names for headers that S3's own fields do not take as they are, such as `Expires: 0`; percent-encoded."""
 _TAG: Final = "(?:[A-Za-z0-9_.~-]|%[0-9A-F]{2})+=(?:[A-Za-z0-9_.~-]|%[0-9A-F]{2})*"
+TAGS_LOST: Final = f"{STATE_START}tags-lost"
+"""The attribute of an imported object whose tags did not fit into the metadata. A policy may have depended on them."""
 RIGHTS: Final = {
     "amberio-acl": ("x-amz-acl", re.compile("public-read")),
     "amberio-tags": ("x-amz-tagging", re.compile(f"{_TAG}(?:&{_TAG}){{0,9}}")),
+    "amberio-tags-lost": (TAGS_LOST, re.compile("true")),
 }
 """Metadata names for the ACL and the tags, the attributes that hold them, and what these look like."""
 OURS: Final = frozenset((CLUSTER, GENERATION, SHIP, ETAG, WRITE, encrypted.LABEL, *KEPT, *RIGHTS))
@@ -51,16 +54,18 @@ def label(head: Head, cluster_id: str, ship: str) -> Label:
     metadata |= {WRITE: write_of(head), **encrypted.metadata(head)}
     headers: dict[str, str] = {}
     attributes = dict(head.attributes)
+    for kept_as, (name, form) in RIGHTS.items():
+        if form.fullmatch(value := attributes.get(name, "")):
+            _add(metadata, kept_as, value)
+    if attributes.get("x-amz-tagging") and "amberio-tags" not in metadata:
+        metadata["amberio-tags-lost"] = "true"
     for kept_as, name in KEPT.items():
-        if value := attributes.get(name):
+        if value := attributes.get(name, ""):
             try:
                 check_headers({**headers, name: value})
                 headers[name] = value
             except InvalidArgument:
                 _add(metadata, kept_as, quote(value, safe=" ", errors="replace").strip())
-    for kept_as, (name, form) in RIGHTS.items():
-        if form.fullmatch(value := attributes.get(name, "")):
-            _add(metadata, kept_as, value)
     for name, value in head.attributes:
         if name.startswith(USER) and name.removeprefix(USER) not in OURS:
             _add(metadata, name.removeprefix(USER), _encoded(value))

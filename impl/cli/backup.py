@@ -81,6 +81,10 @@ def restore_configuration(
     session: Session,
     file: File,
     replace: Annotated[bool, typer.Option("--replace", help="Also undo changes; REVOKED KEYS WORK AGAIN.")] = False,
+    same_owner: Annotated[
+        list[str] | None,
+        typer.Option(metavar="BUCKET", help="Confirm that it has had no other owner since the backup."),
+    ] = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only say what would be done.")] = False,
 ) -> None:
     """Create what the backup has and the cluster lacks. Needs a root key. Ends with 1 if something still differs."""
@@ -89,11 +93,23 @@ def restore_configuration(
     except msgspec.DecodeError as error:
         raise CommandError(f"{file} is no backup of a configuration: {error}") from None
     with progress("restoring the configuration"):
-        results = session.admin("POST", "/configuration/import", backup=backup, replace=replace, dry_run=dry_run)
+        results = session.admin(
+            "POST",
+            "/configuration/import",
+            backup=backup,
+            replace=replace,
+            dry_run=dry_run,
+            same_owner=same_owner or [],
+        )
     session.show(results, table(("register", "would be" if dry_run else "result"), results.items()))
     if "withheld" in results.values():
         warn("buckets of imported objects stay closed while an account differs from the backup; see --replace")
-    raise typer.Exit(1 if "different" in results.values() else 0)
+    if "unconfirmed" in results.values():
+        warn(
+            "an unconfirmed bucket has no object from before the backup, so another account may have reused its name; "
+            "it stays closed: wait for the import to end, or see --same-owner"
+        )
+    raise typer.Exit(1 if {"different", "unconfirmed"}.intersection(results.values()) else 0)
 
 
 @command(restore_app, "restore bucket photos --at 1200 --dry-run", "restore bucket photos --at 1200", name="bucket")

@@ -32,8 +32,8 @@ class AccessRequest(msgspec.Struct, frozen=True):
     """A request to be authorised. A principal may mean the caller by `names`, and its account by `account_names`.
 
     `shared` keeps the outcome of each condition that is the same for all objects of a request. Pass it on from one
-    object to the next, and such a condition is evaluated only once. While `lacks_tags`, the object has not been read,
-    and the worst is assumed of its tags. Conditions on the `waived` prefixes of keys count in the caller's favour.
+    object to the next, and such a condition is evaluated only once. While `lacks_tags`, the object's tags are unknown,
+    and the worst is assumed of them. Conditions on the `waived` prefixes of keys count in the caller's favour.
     """
 
     action: str

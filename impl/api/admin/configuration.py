@@ -32,8 +32,8 @@ from impl.model import BUCKETS_START, Attributes, Head
 from impl.protocol.change import Condition
 
 STARTS: Final = (accounts.START, limits.REGISTER, BUCKETS_START)
-Result = Literal["created", "replaced", "same", "different", "withheld"]
-"""`withheld`: a bucket of imported objects stays closed, because an account is `different`."""
+Result = Literal["created", "replaced", "same", "different", "withheld", "unconfirmed"]
+"""The last two leave a bucket of imported objects closed: an account is `different`, or its owner may have changed."""
 
 
 class Saved(msgspec.Struct, frozen=True):
@@ -46,20 +46,26 @@ class Saved(msgspec.Struct, frozen=True):
 class Backup(msgspec.Struct, frozen=True):
     """Registers by path. The secrets in them are sealed with the cluster's master keys.
 
-    `left_out` says which buckets it lacks, because the configuration of the nodes hides them.
+    `left_out` says which buckets it lacks, because the configuration of the nodes hides them. `taken_ms` is when the
+    backup began, in milliseconds since 1970.
     """
 
     format: Literal[1]
     registers: dict[str, Saved]
     left_out: list[str] = []
+    taken_ms: int = 0
 
 
 class Import(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`replace`: also overwrite registers that differ, unless a bucket would lose its versioning or object lock."""
+    """`replace`: also overwrite registers that differ, unless a bucket would lose its versioning or object lock.
+
+    `same_owner`: buckets that the operator knows to have had no other owner since the backup.
+    """
 
     backup: Backup
     replace: bool = False
     dry_run: bool = False
+    same_owner: tuple[str, ...] = ()
 
 
 class ConfigurationAdmin:
@@ -74,12 +80,12 @@ class ConfigurationAdmin:
     async def export(self, request: Request) -> Backup:
         """The settings of all buckets, and all identities, policies and limits. For root keys only."""
         _require_root(request)
-        registers = {}
+        registers, taken_ms = {}, self._node.quorum_time().earliest_ms
         for start in STARTS:
             async for path, _ in walk(self._node, start):
                 if (head := await self._live(path)) is not None:
                     registers[path] = await self._saved(path, head)
-        return Backup(1, registers, await self._left_out())
+        return Backup(1, registers, await self._left_out(), taken_ms)
 
     @endpoint("POST", "/configuration/import", "ImportConfiguration")
     async def restore(self, asked: Import, request: Request) -> dict[str, Result]:
@@ -90,9 +96,26 @@ class ConfigurationAdmin:
         results = {path: await self._restore(path, asked) for path in registers if not path.startswith(BUCKETS_START)}
         may_open = all(result != "different" for path, result in results.items() if path.startswith(accounts.START))
         for path in sorted(registers.keys() - results.keys()):
-            is_withheld = not may_open and await self._is_closed(path)
-            results[path] = "withheld" if is_withheld else await self._restore(path, asked)
+            is_closed = await self._is_closed(path)
+            if is_closed and not may_open:
+                results[path] = "withheld"
+            elif is_closed and not await self._may_hand_over(_bucket_in(path, registers[path]), asked, request):
+                results[path] = "unconfirmed"
+            else:
+                results[path] = await self._restore(path, asked)
         return results
+
+    async def _may_hand_over(self, saved: buckets.Bucket, asked: Import, request: Request) -> bool:
+        """May the owner in the backup get the imported objects? The archive does not record whose they are.
+
+        Only an empty bucket can be deleted. So an object from before the backup shows that the name was not reused.
+        """
+        if saved.name in asked.same_owner or saved.owner in ("", request.identity.owner):
+            return True
+        async for _, head in walk(self._node, f"{saved.name}/"):
+            if head.updated_at_ms < asked.backup.taken_ms:
+                return True
+        return False
 
     async def _left_out(self) -> list[str]:
         lines = [

@@ -94,6 +94,8 @@ class Fetcher(Collector):
         expected = (*head.parts, PartRef(sha256([rest]), len(rest)))
         if fetched.about.size_bytes != (size_bytes := sum(ref.size_bytes for ref in expected)):
             raise ArchiveCorrupted(f"{key} has {fetched.about.size_bytes} bytes in place of {size_bytes}")
+        if not encrypted.metadata(head).items() <= fetched.about.metadata.items():
+            raise ArchiveCorrupted(f"{key} has lost the metadata that an import needs to decrypt it")
         pending = bytearray()
         for ref in expected:
             while len(pending) < ref.size_bytes and (chunk := await anext(fetched.chunks, None)) is not None:

@@ -8,6 +8,9 @@ from collections.abc import Callable
 from typing import Final
 
 from impl.access.acl import PRIVATE
+from impl.access.bucket import Bucket
+from impl.access.condition_keys import EXISTING_TAG
+from impl.access.policy import parse
 from impl.api.http.exchange import Answer, HeaderPairs
 from impl.api.s3 import versions
 from impl.api.s3.bucket.buckets import Buckets
@@ -77,8 +80,8 @@ class Amendments:
                 head = await self._objects.head(call)
                 attributes = change(head.attributes)
                 await self._check_room(call.path, head.attributes, attributes)
-                if head.is_imported and metadata.acl_of(head.attributes) not in (PRIVATE, metadata.acl_of(attributes)):
-                    # An imported object is never shipped, so a rebuild would import the ACL that is now withdrawn.
+                if head.is_imported and _may_withdraw_access(call.found, head.attributes, attributes):
+                    # An imported object is never shipped, so a rebuild would bring back its former ACL and tags.
                     await self._buckets.writers.node.restore(call.path)
                     continue
                 written = await self._buckets.writer(call).amend(
@@ -98,3 +101,12 @@ class Amendments:
         is_beyond = metadata_bytes(new) > max(metadata_bytes(old), METADATA_BYTES_MAX // VERSIONS_MAX)
         if is_beyond and (fault := no_room_for_metadata(await self._buckets.writers.node.head(path))):
             raise InvalidRequest(fault)
+
+
+def _may_withdraw_access(bucket: Bucket, old: Attributes, new: Attributes) -> bool:
+    before, after = metadata.for_access(old), metadata.for_access(new)
+    if before.acl not in (PRIVATE, after.acl):
+        return True
+    if before.tags == after.tags or not bucket.documents.policy:
+        return False
+    return any(key.startswith(EXISTING_TAG) for key in parse(bucket.documents.policy.encode(), bucket.name).keys)

@@ -19,7 +19,7 @@ from impl.api.s3.wire.errors import (
 )
 from impl.api.s3.wire.shapes import Tag
 from impl.api.s3.wire.tags import tags_of_header
-from impl.archive.labels import encoded_word
+from impl.archive.labels import TAGS_LOST, encoded_word
 from impl.model import STATE_START, Attributes
 from impl.summary import CHECKSUM_TYPE, STORAGE_CLASS
 
@@ -80,7 +80,7 @@ def tags_of_copy(headers: Mapping[str, str], source: Attributes) -> Sequence[Tag
 
 def with_tags(attributes: Attributes, tags: Sequence[Tag]) -> Attributes:
     """The attributes with the tags replaced, stored in the format of the header x-amz-tagging."""
-    others = tuple(pair for pair in attributes if pair[0] != _TAGGING)
+    others = tuple(pair for pair in attributes if pair[0] not in (_TAGGING, TAGS_LOST))
     encoded = "&".join(f"{quote(tag.key, safe='')}={quote(tag.value, safe='')}" for tag in tags)
     return (*others, (_TAGGING, encoded)) if tags else others
 
@@ -92,7 +92,8 @@ def acl_of(attributes: Attributes) -> Acl:
 
 def for_access(attributes: Attributes) -> StoredObject:
     """What access to an object can depend on."""
-    return StoredObject(acl_of(attributes), {tag.key: tag.value for tag in tags_of(attributes)})
+    tags = {tag.key: tag.value for tag in tags_of(attributes)}
+    return StoredObject(acl_of(attributes), tags, lacks_tags=TAGS_LOST in dict(attributes))
 
 
 def of_request(headers: Mapping[str, str], acl: Acl = PRIVATE) -> Attributes:
