@@ -228,6 +228,9 @@ class ObjectNode(Node, Protocol):
     async def mark(
         self, path: str, *, condition: Condition, write_id: str | None, versioned: bool, attributes: Attributes = ()
     ) -> Written: ...
+    async def confirm_upload_part(self, path: str, stored: Stored) -> None:
+        """After the record of an upload's part is written: make sure that its bytes were not evicted before."""
+
     async def await_archive(self, path: str, head: Head) -> None:
         """Before a retry is answered from `head.recent`: with write-through, wait as the write did."""
 

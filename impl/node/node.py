@@ -8,7 +8,7 @@ import msgspec
 
 from impl.client import ARRIVAL
 from impl.doors import Clock, Random
-from impl.errors import InvalidArgument, NeverWritten, Overloaded
+from impl.errors import BadBytes, InvalidArgument, NeverWritten, NotReady, Overloaded
 from impl.model import (
     INLINE_BODY_BYTES_MAX,
     NULL_VERSION,
@@ -19,6 +19,7 @@ from impl.model import (
     ReplicaSet,
     Stored,
     present,
+    replicated,
 )
 from impl.node.archiving.tiering import Lag, Tiering
 from impl.node.load import Load
@@ -308,6 +309,23 @@ class Node:
             attributes=attributes,
         )
         return await self._change(path, change)
+
+    async def confirm_upload_part(self, path: str, stored: Stored) -> None:
+        """Call this between writing the record of an upload's part and acknowledging it. `path` is the object's.
+
+        Until that record exists, an evictor may take a part for that of an archived object with the same bytes. Later
+        passes see the record, and storing the part again withdraws it from those in progress (impl/storage/uses.py).
+        Raises NotReady if no copy is left; NoQuorum, DiskFull, Overloaded.
+        """
+        if self._tiering is None or not self._tiering.evicts or self.is_logged(path):
+            return
+        head = await self.head(path)
+        source = None if head is None else self._tiering.source(path, head)
+        try:
+            for ref in replicated(stored.parts):
+                await self._uploads.spread_again(*self._locate(path), ref, source)
+        except BadBytes as error:
+            raise NotReady("the part was evicted while it was being stored; upload it again") from error
 
     async def await_archive(self, path: str, head: Head) -> None:
         """Call this before answering a retry from `head.recent`: with write-through, it waits as the write did.

@@ -236,6 +236,9 @@ class NodeDouble:
             Change("mark", write_id, condition, updated_at_ms=self.now_ms, versioned=versioned, attributes=attributes),
         )
 
+    async def confirm_upload_part(self, path: str, stored: Stored) -> None:
+        """Nothing is evicted."""
+
     async def await_archive(self, path: str, head: Head) -> None:
         """There is no archive."""
 

@@ -182,6 +182,7 @@ class Multipart:
         except NoSuchUpload:  # it ended while the body arrived, and may have missed this part
             await self._node.delete(part_path(upload_id, number), condition=NO_CONDITION, write_id=None)
             raise
+        await self._node.confirm_upload_part(call.path, stored)
         self._meter.part_sizes.add(stored.size_bytes)
         return stored
 
