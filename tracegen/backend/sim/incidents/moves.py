@@ -213,7 +213,7 @@ INCIDENTS: Final = {
     "only-disk-is-lost-as-a-move-ends": Incident(
         only_disk_is_lost_as_a_move_ends, ClusterShape(2, 1, 1, slots=1, spares=1)
     ),
-    "operators-race": Incident(operators_race, ClusterShape(slots=1)),
+    "operators-race": Incident(operators_race, ClusterShape(slots=1), seeds=range(1, 7)),
     "row-rots-that-has-moved": Incident(row_rots_that_has_moved, WITH_A_SPARE),
     "founders-are-replaced": Incident(founders_are_replaced, replace(WITH_A_SPARE, nodes=6, spares=3, slots=1)),
     "write-quorum-is-raised": Incident(write_quorum_is_raised, ClusterShape(slots=1)),
