@@ -68,14 +68,14 @@ hunt: .venv/.ready  ## how soon the swarm finds each deliberate bug: a table
 	$(BIN)/tracegen mutants --backend sim --seeds 1..200 --jobs $(JOBS)
 
 weaken: .venv/.ready  ## weaken each condition of the spec in turn: a trace or a model must notice (10 minutes of CPU)
-	$(BIN)/python -m integration.corpus runs/corpus
+	$(BIN)/python -m integration.traces.corpus runs/corpus
 	$(BIN)/checker weaken runs/corpus --jobs $(JOBS)
 
 clients: .venv/.ready  ## S3 clients (CLIENT=boto3: one): 2,000 files, 1 GiB; one node, and three with one killed
-	CLIENT_JOBS=full $(BIN)/pytest -m clients -s integration/test_clients_$(CLIENT).py
+	CLIENT_JOBS=full $(BIN)/pytest -m clients -s integration/clients/test_$(CLIENT).py
 
 engines: .venv/.ready  ## engines that live on S3 (SlateDB, Icechunk, delta-rs, Lance, Databend), with large jobs
-	CLIENT_JOBS=full $(BIN)/pytest -m clients -s integration/test_engines.py
+	CLIENT_JOBS=full $(BIN)/pytest -m clients -s integration/lakehouse/test_engines.py
 
 volumes: .venv/.ready  ## block volumes: 1,000 simulated clusters, every mutant, all of iscsi-test-cu (30 minutes)
 	$(BIN)/tracegen volumes --seeds 1..1000
@@ -104,7 +104,7 @@ containers: .venv/.ready  ## fifty runs in containers: nothing of them stays; ho
 	CONTAINER_RUNS=50 $(BIN)/pytest -s tracegen/tests/test_docker_left.py
 
 image: .venv/.ready  ## build the node's image, amberio, at the Docker engine (a minute or two)
-	$(BIN)/python -m tracegen.backend.docker.images amberio
+	$(BIN)/python -m tracegen.backends.docker.images amberio
 
 docs: .venv/.ready  ## build the manual as a website, in build/docs
 	$(BIN)/pip install --quiet "mkdocs-material>=9.5,<10"
@@ -114,7 +114,7 @@ reference: .venv/.ready  ## write the reference pages, and the schema of traces,
 	$(BIN)/python -m ci.reference
 
 pyiceberg-suite: .venv/.ready  ## pyiceberg's own catalog tests, against a node
-	$(BIN)/python -m integration.pyiceberg_suite
+	$(BIN)/python -m integration.lakehouse.pyiceberg_suite
 
 lock:  ## pin the newest dependencies, with hashes
 	$(BIN)/pip install --quiet pip-tools

@@ -1,5 +1,5 @@
 name: Amberio
-description: Gate a merge on `checker verify` or `tracegen system`, with JUnit and a job summary. See docs/gating.md.
+description: Gate a merge on `checker verify` or `tracegen system`, with JUnit and a job summary. See docs/verify/gating.md.
 
 inputs:
   command:
@@ -41,7 +41,7 @@ runs:
         AMBERIO_COMMAND: ${{ inputs.command }}
         AMBERIO_REPORTS: ${{ inputs.reports }}
       run: |
-        "$RUNNER_TEMP/amberio/venv/bin/python" -P -m tracegen.ci_job "$AMBERIO_COMMAND" "$AMBERIO_REPORTS"
+        "$RUNNER_TEMP/amberio/venv/bin/python" -P -m tracegen.cli.ci_job "$AMBERIO_COMMAND" "$AMBERIO_REPORTS"
     - if: always() && inputs.artifact != ''
       uses: actions/upload-artifact@v4
       with:

@@ -6,7 +6,7 @@
 #   curl http://127.0.0.1:8082/_/api/v1/archive                  # what waits for the archive
 #
 # Grafana is at http://127.0.0.1:3000, and Prometheus with its alerts at http://127.0.0.1:9090. The node's image is
-# built here, the others are pulled. For a single node, see ci/compose/one-node.yaml.
+# built here, the others are pulled. For a single node, see examples/deploy/compose/one-node.yaml.
 
 x-node: &node
   image: amberio
@@ -23,17 +23,17 @@ services:
     <<: *node
     command: ["--config", "/etc/amberio/config.yaml", "--node", "n1"]
     ports: ["127.0.0.1:8081:8080"]
-    volumes: ["n1:/disk", "./ci/compose/cluster.yaml:/etc/amberio/config.yaml:ro"]
+    volumes: ["n1:/disk", "./examples/deploy/compose/cluster.yaml:/etc/amberio/config.yaml:ro"]
   n2:
     <<: *node
     command: ["--config", "/etc/amberio/config.yaml", "--node", "n2"]
     ports: ["127.0.0.1:8082:8080"]
-    volumes: ["n2:/disk", "./ci/compose/cluster.yaml:/etc/amberio/config.yaml:ro"]
+    volumes: ["n2:/disk", "./examples/deploy/compose/cluster.yaml:/etc/amberio/config.yaml:ro"]
   n3:
     <<: *node
     command: ["--config", "/etc/amberio/config.yaml", "--node", "n3"]
     ports: ["127.0.0.1:8083:8080"]
-    volumes: ["n3:/disk", "./ci/compose/cluster.yaml:/etc/amberio/config.yaml:ro"]
+    volumes: ["n3:/disk", "./examples/deploy/compose/cluster.yaml:/etc/amberio/config.yaml:ro"]
 
   moto:
     image: motoserver/moto:5.1.0
@@ -58,7 +58,7 @@ services:
 
   prometheus:
     image: prom/prometheus:v3.1.0
-    volumes: ["./ci/compose/prometheus.yaml:/etc/prometheus/prometheus.yml:ro", "./ci/monitoring:/etc/monitoring:ro"]
+    volumes: ["./examples/deploy/compose/prometheus.yaml:/etc/prometheus/prometheus.yml:ro", "./examples/deploy/monitoring:/etc/monitoring:ro"]
     ports: ["127.0.0.1:9090:9090"]
     networks: [cluster]
   grafana:
@@ -66,7 +66,7 @@ services:
     environment:
       GF_AUTH_ANONYMOUS_ENABLED: "true"
       GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/monitoring/dashboards/cluster.json
-    volumes: ["./ci/compose/grafana:/etc/grafana/provisioning:ro", "./ci/monitoring:/etc/monitoring:ro"]
+    volumes: ["./examples/deploy/compose/grafana:/etc/grafana/provisioning:ro", "./examples/deploy/monitoring:/etc/monitoring:ro"]
     ports: ["127.0.0.1:3000:3000"]
     depends_on: [prometheus]
     networks: [cluster]

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import msgspec
 
-from checker import manifest as manifests
 from checker.errors import CannotCheck
-from checker.load import Traces
-from checker.operations import HISTORY, Operation
+from checker.history.amberio.operations import HISTORY, Operation
 from checker.resources import spec_file, specs
+from checker.trace import manifest as manifests
+from checker.trace.load import Traces
 
 
 class ArchiveKeys(msgspec.Struct, frozen=True):

@@ -15,15 +15,16 @@ from typing import Final
 
 import msgspec
 
-from checker import manifest as manifests
-from checker import tlc, unconstrained
-from checker.behaviours import behaviours_of, only_since, read_traces
-from checker.coverage import never_taken
 from checker.errors import CannotCheck, unexpected
-from checker.load import Traces
-from checker.manifest import Manifest
-from checker.replay import Replay, Replayed
+from checker.replay import unconstrained
+from checker.replay.behaviours import behaviours_of, only_since, read_traces
+from checker.replay.coverage import never_taken
+from checker.replay.replay import Replay, Replayed
 from checker.run_file import RunFile, manifest_of, read_run_file, unstopped
+from checker.tla import tlc
+from checker.trace import manifest as manifests
+from checker.trace.load import Traces
+from checker.trace.manifest import Manifest
 from checker.untrusted import require_regular_files
 from checker.verdict import Refusal, Verdict
 
@@ -119,8 +120,8 @@ def _replayer(options: Options) -> Iterator[tuple[tlc.Replayer, int]]:
             "--tlc-jar is a file of this machine, and on a cluster each worker has a TLC of its own: the file that its "
             f"${tlc.JAR_VARIABLE} names, or the one that pip installed there; leave one of the two options out"
         )
-    from checker.cluster_tlc import ClusterTlc
     from checker.dask_cluster import connect
+    from checker.tla.cluster_tlc import ClusterTlc
 
     with connect(options.cluster) as cluster:
         yield ClusterTlc(cluster), options.jvms or cluster.threads
@@ -205,7 +206,7 @@ def _judge_history(run_dir: Path, manifest: Manifest, traces: Traces, run: RunFi
         verdict.notes.append("run.json says that the run has only traces, so no history of clients was checked")
         verdict.problems.extend(unstopped(run, traces))
         return
-    from checker.history.models import Recorded, judge
+    from checker.history.amberio.models import Recorded, judge
 
     judgement = judge(manifest.history, Recorded(run_dir, manifest, traces, run))
     verdict.problems.extend(problem for problem in judgement.problems if problem not in run.problems)
@@ -245,7 +246,7 @@ def _refusals(replay: Replay, replayed: Replayed, notes: list[str]) -> list[Refu
     keys = sorted(replayed.refused.keys() | replay.cause_faults.keys(), key=names.__getitem__)
     if not keys:
         return []
-    from checker.explain import EXPLAINED_MAX, Found, explain
+    from checker.replay.explain import EXPLAINED_MAX, Found, explain
 
     if len(keys) > EXPLAINED_MAX:
         notes.append(

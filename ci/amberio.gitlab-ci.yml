@@ -1,4 +1,4 @@
-# Gates a merge on `checker verify` or `tracegen system`. A job extends .amberio and sets (see docs/gating.md):
+# Gates a merge on `checker verify` or `tracegen system`. A job extends .amberio and sets (see docs/verify/gating.md):
 #   AMBERIO_SOURCE    where Amberio comes from: git+URL@COMMIT, a wheel, or a directory
 #   AMBERIO_COMMAND   `checker verify ...` or `tracegen system ...`
 #   AMBERIO_PACKAGES  optional: further Python packages, separated by spaces
@@ -13,7 +13,7 @@
       python3 -m venv --without-pip "$place/venv"
       "$place/uv/bin/uv" pip install --python "$place/venv" -- "${AMBERIO_SOURCE:?is not set}" "${packages[@]}"
     - |
-      "${TMPDIR:-/tmp}/amberio-$CI_JOB_ID/venv/bin/python" -P -m tracegen.ci_job "$AMBERIO_COMMAND" amberio-reports
+      "${TMPDIR:-/tmp}/amberio-$CI_JOB_ID/venv/bin/python" -P -m tracegen.cli.ci_job "$AMBERIO_COMMAND" amberio-reports
   artifacts:
     when: always
     expose_as: Amberio

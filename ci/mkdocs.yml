@@ -24,66 +24,66 @@ markdown_extensions:
 nav:
   - Home: index.md
   - Status: status.md
-  - Tutorial: tutorial.md
-  - Verify your own Raft: consensus.md
+  - Tutorial: tutorial/first-spec.md
+  - Verify your own Raft: tutorial/consensus.md
   - How-to:
-      - Set up a server: quickstart.md
-      - Come from MinIO: from-minio.md
-      - Run three nodes: cluster.md
-      - Connect an S3 client: clients.md
-      - Manage access: access.md
-      - Manage users and tenants: iam.md
-      - Encrypt objects: encryption.md
-      - Host a website: website.md
-      - Query an object: select.md
-      - Use gRPC: grpc.md
-      - Monitor: monitoring.md
-      - Use the console: console.md
-      - Administer a cluster: admin.md
-      - Add and remove nodes: membership.md
-      - Erasure coding: erasure-coding.md
-      - Connect nodes: nodes.md
-      - Restart and reload: restarts.md
-      - Upgrade: upgrade.md
-      - Use an archive: archive.md
-      - Back up and restore: backup.md
-      - Lock objects: object-lock.md
-      - Expire and transition: lifecycle.md
-      - Send notifications: notifications.md
-      - Replicate a bucket: replication.md
-      - Log requests: access-logs.md
-      - Serve Iceberg tables: iceberg.md
-      - Control access to tables: iceberg-access.md
-      - Share tables: delta-sharing.md
-      - Serve block volumes: volumes.md
-      - Let a log decide: log-tier.md
-      - Formats of the log tier: log-formats.md
-      - Test any S3 store: certificate.md
-      - Test any block device: block-devices.md
-      - Test your own system: systems.md
-      - Check a history: histories.md
-      - Write traces: emitters.md
-      - Gate merges: gating.md
-      - Contribute: contributing.md
+      - Set up a server: tutorial/quickstart.md
+      - Come from MinIO: tutorial/from-minio.md
+      - Run three nodes: tutorial/cluster.md
+      - Connect an S3 client: operate/clients.md
+      - Manage access: operate/access.md
+      - Manage users and tenants: operate/iam.md
+      - Encrypt objects: operate/encryption.md
+      - Host a website: operate/website.md
+      - Query an object: operate/select.md
+      - Use gRPC: operate/grpc.md
+      - Monitor: operate/monitoring.md
+      - Use the console: operate/console.md
+      - Administer a cluster: operate/admin.md
+      - Add and remove nodes: operate/membership.md
+      - Erasure coding: operate/erasure-coding.md
+      - Connect nodes: operate/nodes.md
+      - Restart and reload: operate/restarts.md
+      - Upgrade: operate/upgrade.md
+      - Use an archive: operate/archive.md
+      - Back up and restore: operate/backup.md
+      - Lock objects: operate/object-lock.md
+      - Expire and transition: operate/lifecycle.md
+      - Send notifications: operate/notifications.md
+      - Replicate a bucket: operate/replication.md
+      - Log requests: operate/access-logs.md
+      - Serve Iceberg tables: operate/iceberg.md
+      - Control access to tables: operate/iceberg-access.md
+      - Share tables: operate/delta-sharing.md
+      - Serve block volumes: operate/volumes.md
+      - Let a log decide: operate/log-tier.md
+      - Formats of the log tier: reference/log-formats.md
+      - Test any S3 store: verify/s3-conformance.md
+      - Test any block device: verify/block-devices.md
+      - Test your own system: verify/systems.md
+      - Check a history: verify/histories.md
+      - Write traces: verify/emitters.md
+      - Gate merges: verify/gating.md
+      - Contribute: internals/contributing.md
   - Reference:
-      - Configuration: configuration.md
-      - IAM and STS actions: iam-actions.md
-      - S3 operations: s3.md
-      - Smaller differences from S3: s3-notes.md
-      - Native and internal APIs: native-api.md
-      - Admin API: admin-api.md
-      - Commands: commands.md
-      - Manifests: manifests.md
-      - Errors and exit codes: errors.md
-      - Metrics: metrics.md
-      - Limits: overload.md
-      - Glossary: glossary.md
-      - Security: security.md
+      - Configuration: reference/configuration.md
+      - IAM and STS actions: reference/iam-actions.md
+      - S3 operations: reference/s3.md
+      - Smaller differences from S3: reference/s3-notes.md
+      - Native and internal APIs: reference/native-api.md
+      - Admin API: reference/admin-api.md
+      - Commands: reference/commands.md
+      - Manifests: reference/manifests.md
+      - Errors and exit codes: reference/errors.md
+      - Metrics: reference/metrics.md
+      - Limits: reference/overload.md
+      - Glossary: reference/glossary.md
+      - Security: operate/security.md
       - Changelog: changelog.md
   - Explanation:
-      - Architecture: architecture.md
-      - Performance: performance.md
-      - What is proved: evidence.md
-      - Decisions: decisions.md
-      - Storage engines: engines.md
-      - Bit rot: bit-rot.md
+      - Architecture: internals/architecture.md
+      - Performance: internals/performance.md
+      - What is proved: verify/evidence.md
+      - Decisions: internals/decisions.md
+      - Storage engines: internals/engines.md
+      - Bit rot: internals/bit-rot.md

@@ -14,7 +14,7 @@ from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
 from impl import metrics
-from impl.doors import Clock
+from impl.environment import Clock
 from impl.errors import AmberioError
 
 CLOSE_S: Final = 5.0

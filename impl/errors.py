@@ -13,7 +13,7 @@ class AmberioError(Exception):
     `code` is the stable name that clients match on, `status` the HTTP status. `outcome` is set only for writes
     ("failed": certainly nothing was written, "unknown": it may have been), `retry_after_s` only where waiting helps.
 
-    A class with a `code` of its own is a row of `docs/errors.md`: its docstring's first paragraph is the cause, and
+    A class with a `code` of its own is a row of `docs/reference/errors.md`: its docstring's first paragraph is the cause, and
     `remedy` is what to do about it.
     """
 
@@ -377,7 +377,7 @@ class TargetUnavailable(AmberioError):
 
 
 class ArchiveError(AmberioError):
-    """Base of what an archive (`impl/archive/face.py`) raises.
+    """Base of what an archive (`impl/archive/interface.py`) raises.
 
     It describes the archive only; the code that serves a client's request decides what the client gets.
     """

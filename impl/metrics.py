@@ -1,4 +1,4 @@
-"""The metric families that a node serves at `/_metrics`, one row each, in the order of `docs/metrics.md`.
+"""The metric families that a node serves at `/_metrics`, one row each, in the order of `docs/reference/metrics.md`.
 
 A family's unit is the last word of its name; without one, it counts things. Prometheus adds `_total` to the names of
 counters. The code that counts does so in plain integers, and turns them into families only when they are scraped.
@@ -225,7 +225,7 @@ LINK_SENT_BYTES: Final = Counter("amberio_link_sent_bytes", "Bytes sent to other
 LINK_RECEIVED_BYTES: Final = Counter("amberio_link_received_bytes", "Bytes received from other nodes.")
 LINK_REFUSALS: Final = Counter(
     "amberio_link_refusals",
-    "Links refused by this node or to it, and those cut; see docs/nodes.md.",
+    "Links refused by this node or to it, and those cut; see docs/operate/nodes.md.",
     ("reason",),
 )
 

@@ -474,7 +474,7 @@ class PathError(ValueError):
 
 
 def normalise_path(raw: str) -> str:
-    """The one spelling of a path under the native API (docs/native-api.md): NFC, no leading or repeated `/`.
+    """The one spelling of a path under the native API (docs/reference/native-api.md): NFC, no leading or repeated `/`.
 
     Raises PathError for an empty or over-long path, a `.` or `..` segment, NUL or another control character, and
     text that is not encodable as UTF-8.

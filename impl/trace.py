@@ -22,7 +22,7 @@ import msgspec
 import structlog
 
 from impl.client import CLIENT_REQUEST
-from impl.doors import Disk, RealDisk
+from impl.environment import Disk, RealDisk
 from impl.errors import ConfigError
 from impl.model import Register
 from impl.protocol import events

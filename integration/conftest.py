@@ -6,8 +6,8 @@ from functools import cache
 
 import pytest
 
-from integration.cluster import running
-from integration.s3_cluster import S3Nodes, cluster
+from integration.support.cluster import running
+from integration.support.s3_cluster import S3Nodes, cluster
 
 
 @pytest.fixture(scope="session")

@@ -1,4 +1,4 @@
-"""The entry point of `tracegen` and `python -m tracegen`. cli.py has the commands."""
+"""The entry point of `tracegen` and `python -m tracegen`. tracegen/cli/main.py has the commands."""
 
 from checker.progress import Progress
 
@@ -6,7 +6,7 @@ from checker.progress import Progress
 def main() -> None:
     """Run the command line."""
     with Progress("tracegen", "starting"):  # the first start after an installation compiles for seconds
-        from tracegen.cli import app
+        from tracegen.cli.main import app
     app(prog_name="tracegen")
 
 

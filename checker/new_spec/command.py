@@ -7,13 +7,13 @@ from typing import Annotated
 
 import typer
 
-from checker import tlc
 from checker.errors import CannotCheck
 from checker.new_spec import outline as outlines
 from checker.new_spec.skeleton import MANIFEST, RUN, Skeleton
 from checker.new_spec.walk import walk
 from checker.progress import Progress
 from checker.terminal import echo, echo_json
+from checker.tla import tlc
 
 
 def new_spec_command(

@@ -7,12 +7,12 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from checker import temporal, tla_source, tlc_config
 from checker.errors import CannotCheck
-from checker.libraries import COMMUNITY, module_texts
-from checker.literals import NULL
-from checker.tla_formula import AND, OR, Exists, Junction, body_of, one_line, outermost
-from checker.tla_source import Source
+from checker.tla import temporal, tla_source, tlc_config
+from checker.tla.libraries import COMMUNITY, module_texts
+from checker.tla.literals import NULL
+from checker.tla.tla_formula import AND, OR, Exists, Junction, body_of, one_line, outermost
+from checker.tla.tla_source import Source
 
 _ASSIGNED: Final = re.compile(r"(\w+)\s*(=|<-)\s*(?:\[\s*(\w+)\s*\])?")
 _STRING_OR_WORD: Final = re.compile(r'"[^"]*"|\w+')

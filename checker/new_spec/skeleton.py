@@ -14,15 +14,15 @@ from typing import Any, Final
 
 from jinja2 import Environment, PackageLoader, StrictUndefined
 
-from checker.driver import conjunction, hanging
 from checker.errors import CannotCheck
-from checker.literals import as_json
-from checker.load import COMMON_FIELDS
-from checker.logs import ONLY_NODE
 from checker.new_spec.outline import Action, Outline, arguments
 from checker.new_spec.walk import Taken
-from checker.tla_source import renamed
-from checker.tla_value import parse
+from checker.replay.driver import conjunction, hanging
+from checker.tla.literals import as_json
+from checker.tla.tla_source import renamed
+from checker.tla.tla_value import parse
+from checker.trace.load import COMMON_FIELDS
+from checker.trace.logs import ONLY_NODE
 
 MANIFEST: Final = "manifest.toml"
 RUN: Final = "first-run"

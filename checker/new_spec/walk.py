@@ -7,12 +7,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, cast
 
-from checker import driver, tlc
 from checker.errors import CannotCheck
-from checker.libraries import COMMUNITY
-from checker.literals import as_json, model_constants, with_model_values
 from checker.new_spec.outline import Action, Outline
-from checker.tla_value import parse
+from checker.replay import driver
+from checker.tla import tlc
+from checker.tla.libraries import COMMUNITY
+from checker.tla.literals import as_json, model_constants, with_model_values
+from checker.tla.tla_value import parse
 
 WALKS: Final = tlc.Walks(count=10, length=25, seed=1)
 SEARCHED_STATES_MAX: Final = 2_000

@@ -11,8 +11,8 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from checker.load import ONLY_KEY
-from checker.operations import Operation
+from checker.history.amberio.operations import Operation
+from checker.trace.load import ONLY_KEY
 
 SAMPLED_EVENTS_MAX: Final = 1500
 KEY_EVENTS_MAX: Final = 4000  # for one key, in all files together

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from checker import tlc
+from checker.tla import tlc
 
 TOY = Path(__file__).parent / "toy"
 

@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 from hypothesis import strategies as st
 
-from checker.operations import Operation
+from checker.history.amberio.operations import Operation
 
 PATH = "a/b"
 CONDITIONS = ("absent", "exists", "etag_is", "etag_is_not", "generation_is")
@@ -171,7 +171,7 @@ def _carry_out(planned: Sequence[Operation], attempts: list[tuple[int, int]]) ->
         if planned[number].outcome == "unknown":
             continue
         # An earlier attempt's answer was lost, so a refusal now does not mean that the write failed (see
-        # tracegen/history.py).
+        # tracegen/core/history.py).
         first_of_two = at == min(when for when, which in attempts if which == number)
         in_doubt = [which for _, which in attempts].count(number) > 1 and not first_of_two
         if answer.outcome == "failed" and in_doubt:

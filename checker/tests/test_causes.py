@@ -2,14 +2,14 @@
 
 import pytest
 
-from checker import manifest as manifests
-from checker.causes import CauseFault, CauseRules
 from checker.errors import CannotCheck
-from checker.load import load
-from checker.order import linear_extension
-from checker.pack import Packer
-from checker.split import by_key
 from checker.tests.conftest import LockRun
+from checker.trace import manifest as manifests
+from checker.trace.causes import CauseFault, CauseRules
+from checker.trace.load import load
+from checker.trace.order import linear_extension
+from checker.trace.pack import Packer
+from checker.trace.split import by_key
 
 
 def first_fault(lock: LockRun) -> CauseFault | None:

@@ -3,7 +3,7 @@
 import subprocess
 from pathlib import Path
 
-from checker import class_archive, tlc
+from checker.tla import class_archive, tlc
 
 
 def test_java_takes_tlc_from_the_archive() -> None:

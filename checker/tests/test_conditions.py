@@ -5,8 +5,8 @@ import json
 import pytest
 from typer.testing import CliRunner
 
-from checker.cli import app
-from checker.conditions_command import ScenarioRow, by_scenario
+from checker.cli.conditions_command import ScenarioRow, by_scenario
+from checker.cli.main import app
 from checker.run_file import RunFile
 from checker.tests.conftest import LockRun
 

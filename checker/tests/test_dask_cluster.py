@@ -1,6 +1,6 @@
 """Calls to a cluster: all return, and never are more in flight than it has threads. Here, a thread pool is the cluster.
 
-With real schedulers and workers: integration/test_dask_cluster.py.
+With real schedulers and workers: integration/harness/test_dask_cluster.py.
 """
 
 from collections.abc import Iterator

@@ -125,7 +125,7 @@ def test_a_state_that_violates_an_invariant_refuses_the_run(tmp_path: Path, term
 
 @pytest.mark.deep
 def test_one_global_behaviour_is_replayed_by_several_tlcs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("checker.replay.BATCH_EVENTS_MIN", 5)
+    monkeypatch.setattr("checker.replay.replay.BATCH_EVENTS_MIN", 5)
     log = write_log(tmp_path, [*BOOT, *raises(1, 5), dump(5), *raises(6, 12)])
     verdict = verify(log, Options(write_manifest(tmp_path, UNSPLIT), jvms=2))
     assert (verdict.status, verdict.traces, verdict.coverage["Dump"]["all"]) == ("accepted", 1, 1)

@@ -8,11 +8,10 @@ import msgspec
 import pytest
 from hypothesis import given, settings
 
-from checker import manifest as manifests
 from checker.errors import CannotCheck
-from checker.history import check, check_operations, unjudged
-from checker.history.forgetting import Forgotten, forgotten
-from checker.operations import Operation
+from checker.history.amberio import check, check_operations, unjudged
+from checker.history.amberio.forgetting import Forgotten, forgotten
+from checker.history.amberio.operations import Operation
 from checker.tests.honest_register import (
     PATH,
     arbitrary_histories,
@@ -21,6 +20,7 @@ from checker.tests.honest_register import (
     honest_histories,
     sha256_of,
 )
+from checker.trace import manifest as manifests
 
 REGISTER = manifests.read(Path(__file__).parents[2] / "spec" / "register.toml")
 

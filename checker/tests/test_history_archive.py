@@ -2,8 +2,8 @@
 
 import pytest
 
-from checker.history import archive
-from checker.history.archive import ArchiveEvent, Arrival
+from checker.history.amberio import archive
+from checker.history.amberio.archive import ArchiveEvent, Arrival
 from checker.run_file import ArchiveKeys
 
 KEYS = ArchiveKeys("cluster/", "run/")

@@ -5,21 +5,21 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from checker import manifest as manifests
-from checker.cli import app
-from checker.consistency import History, Operation, write_history
+from checker.cli.main import app
 from checker.errors import CannotCheck
-from checker.history.models import Judgement, Recorded, judge
-from checker.load import load
+from checker.history import History, Operation, write_history
+from checker.history.amberio.models import Judgement, Recorded, judge
 from checker.run_file import RunFile
 from checker.tests.conftest import LockRun
+from checker.trace import manifest as manifests
+from checker.trace.load import load
 
 Line = tuple[str, str, int | None, int, int | None]
 FIRST: Line = ("door", "write", 1, 0, 10)
 SECOND: Line = ("door", "write", 2, 20, 30)
 OWN = """
-from checker.consistency import find_model
-from checker.history.models import Judgement
+from checker.history import find_model
+from checker.history.amberio.models import Judgement
 from checker.verdict import HistoryFault
 
 MODEL = find_model("register")
@@ -92,7 +92,7 @@ def test_a_model_beside_the_manifest_refuses_a_run_that_tlc_accepts(lock: LockRu
 
 
 def test_the_model_in_the_manual_works(lock: LockRun) -> None:
-    page = (Path(__file__).parents[2] / "docs/manifests.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[2] / "docs/reference/manifests.md").read_text(encoding="utf-8")
     lock.manifest.with_name("fences.py").write_text(page.partition("```python")[2].partition("```")[0])
     (fault,) = judged(lock, "fences.py:judge", FIRST, SECOND, FIRST).faults
     assert fault.text == "1 was given twice"

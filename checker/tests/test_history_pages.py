@@ -6,9 +6,9 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from checker.history import pages
-from checker.history.traced import Item, Page
-from checker.operations import Operation
+from checker.history.amberio import pages
+from checker.history.amberio.operations import Operation
+from checker.history.amberio.traced import Item, Page
 
 PATHS = [f"p/{letter}" for letter in "abcde"]
 

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from checker.history import check_operations
-from checker.history.rewrites import rewrites
+from checker.history.amberio import check_operations
+from checker.history.amberio.rewrites import rewrites
 from checker.tests.test_history_versions import PATH, get, put
 
 WRITTEN = put("a", 0, 10, 1, versioned=False, version=0)

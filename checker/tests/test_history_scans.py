@@ -11,8 +11,8 @@ import xxhash
 from hypothesis import given
 from hypothesis import strategies as st
 
-from checker import manifest
-from checker.history import scans
+from checker.history.amberio import scans
+from checker.trace import manifest
 
 ANSWERS = manifest.read(manifest.find()).answers
 PATHS = ("a", "b/1", "b/2", "b/3", "c")

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner, Result
 
-from checker import cli
-from checker.tests.consistency.test_command import HISTORY
+from checker.cli import main
+from checker.tests.history.test_command import HISTORY
 from checker.tests.relay_logs import UNSPLIT, line, write_log, write_manifest
 
 JUDGE = "history run --model register"
@@ -24,7 +24,7 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def checker(command: str) -> Result:
-    return CliRunner().invoke(cli.app, command, catch_exceptions=False)
+    return CliRunner().invoke(main.app, command, catch_exceptions=False)
 
 
 @pytest.mark.parametrize("name", ["verdict.json", "report.html", "junit.xml"])
@@ -60,7 +60,7 @@ def test_garbage_in_the_run_file_is_no_refusal(
     monkeypatch.setattr("sys.argv", ["checker", *VERIFY.split()])
     monkeypatch.setattr(signal, "signal", lambda *_: None)
     with pytest.raises(SystemExit, match="2"):
-        cli.main()
+        main.main()
     assert "could not check" in "".join(capsys.readouterr())
 
 

@@ -8,10 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from checker import tlc
-from checker.libraries import COMMUNITY
-from checker.literals import INTEGER_MAX, as_json, corrupted, literal
-from checker.tla_value import parse
+from checker.tla import tlc
+from checker.tla.libraries import COMMUNITY
+from checker.tla.literals import INTEGER_MAX, as_json, corrupted, literal
+from checker.tla.tla_value import parse
 
 LAWS = r"""
 Max({2, 9, 4}) = 9 /\ Min({4, 2, 9}) = 2 /\ SumSet(1..500) = 125250 /\ Quantify(1..5, LAMBDA x : x > 3) = 2

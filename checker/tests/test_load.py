@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from checker import manifest as manifests
 from checker.errors import CannotCheck
-from checker.load import NO_KEY, Traces, load
 from checker.tests.conftest import LockRun
+from checker.trace import manifest as manifests
+from checker.trace.load import NO_KEY, Traces, load
 
 
 def read(lock: LockRun) -> Traces:

@@ -8,14 +8,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from checker import manifest as manifests
-from checker.behaviours import behaviours_of, read_traces
-from checker.causes import CauseRules
-from checker.driver import driver_of
 from checker.errors import CannotCheck
-from checker.load import Event
-from checker.pack import Packer
+from checker.replay.behaviours import behaviours_of, read_traces
+from checker.replay.driver import driver_of
 from checker.tests.relay_logs import RELAY, UNSPLIT, Line, line, write_log, write_manifest
+from checker.trace import manifest as manifests
+from checker.trace.causes import CauseRules
+from checker.trace.load import Event
+from checker.trace.pack import Packer
 from checker.verify import Options, verify
 
 PLAIN = UNSPLIT | {'initial = ["Boot"]': "", "TraceStart[s].term": "0"}
@@ -191,7 +191,7 @@ def test_a_total_order_has_no_other_linear_extension(tmp_path: Path) -> None:
 
 @pytest.mark.deep
 def test_the_example_in_the_documents_is_accepted(tmp_path: Path) -> None:
-    page = (Path(__file__).parents[2] / "docs" / "manifests.md").read_text()
+    page = (Path(__file__).parents[2] / "docs/reference/manifests.md").read_text()
     for language in ("json", "toml"):
         (tmp_path / language).write_text(re.findall(rf"```{language}\n(.*?)```", page, re.DOTALL)[0])
     assert verify(tmp_path / "json", Options(tmp_path / "toml", libraries=(RELAY,))).status == "accepted"

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from checker import manifest as manifests
 from checker.errors import CannotCheck
 from checker.tests.conftest import TOY, LockRun
+from checker.trace import manifest as manifests
 
 SPECS = Path(__file__).parents[2] / "spec"
 

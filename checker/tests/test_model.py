@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from checker import model
-from checker.cli import app
+from checker.cli.main import app
 from checker.errors import CannotCheck
+from checker.modelcheck import model
 
 pytestmark = pytest.mark.gate
 

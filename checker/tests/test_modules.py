@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from checker import manifest as manifests
-from checker import tlc
-from checker.load import load
-from checker.model_command import SPECS
-from checker.pack import Packer
-from checker.trace_data import data_module
+from checker.cli.model_command import SPECS
+from checker.replay.trace_data import data_module
+from checker.tla import tlc
+from checker.trace import manifest as manifests
+from checker.trace.load import load
+from checker.trace.pack import Packer
 
 pytestmark = pytest.mark.gate
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from checker.cli import app
+from checker.cli.main import app
 from checker.new_spec import outline
 from checker.tests.relay_logs import RELAY
 

@@ -2,12 +2,12 @@
 
 import pytest
 
-from checker import manifest as manifests
 from checker.errors import CannotCheck
-from checker.load import load
-from checker.order import linear_extension
-from checker.split import by_key
 from checker.tests.conftest import LockRun
+from checker.trace import manifest as manifests
+from checker.trace.load import load
+from checker.trace.order import linear_extension
+from checker.trace.split import by_key
 
 
 @pytest.mark.parametrize("seed", [None, *range(20)])

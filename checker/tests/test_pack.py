@@ -7,15 +7,15 @@ from typing import Any
 
 import pytest
 
-from checker import manifest as manifests
-from checker import tlc
 from checker.errors import CannotCheck
-from checker.load import load
-from checker.order import linear_extension
-from checker.pack import PackedTrace, Packer
-from checker.split import by_key
-from checker.tla_value import Function, Set, Text, Value, parse
-from checker.trace_data import data_module
+from checker.replay.trace_data import data_module
+from checker.tla import tlc
+from checker.tla.tla_value import Function, Set, Text, Value, parse
+from checker.trace import manifest as manifests
+from checker.trace.load import load
+from checker.trace.order import linear_extension
+from checker.trace.pack import PackedTrace, Packer
+from checker.trace.split import by_key
 
 NODES = ("m1", "m10", "m2")
 FIELDS = {

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from checker import model, results
 from checker.errors import CannotCheck
+from checker.modelcheck import model, results
 from checker.tests.test_model import CONFIG, COUNTER, Write, counter, run_command
 
 __all__ = ["counter"]

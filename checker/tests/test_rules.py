@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from checker.history import clients
+from checker.history.amberio import clients
 from checker.tests.rules import histories
 from checker.tests.rules.trial import ARGUED, CORRUPTIONS, let_through
 from checker.tests.rules.weakening import weakenings

@@ -10,15 +10,16 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from checker import model, tlc
-from checker.consistency import History, Operation, find_model, judge
-from checker.consistency.s3.calls import Body, Call, Entry, Piece, Reply, Request, as_call, as_operation, body_digest
-from checker.consistency.s3.findings import Findings
-from checker.consistency.s3.judge import judge_calls
-from checker.consistency.s3.keys import ABSENT, Found, Step
-from checker.consistency.s3.order import STATES_MAX, contradiction, has_order
-from checker.consistency.s3.promises import PROMISES
-from checker.consistency.s3.replay import SPEC, replay
+from checker.history import History, Operation, find_model, judge
+from checker.history.s3.calls import Body, Call, Entry, Piece, Reply, Request, as_call, as_operation, body_digest
+from checker.history.s3.findings import Findings
+from checker.history.s3.judge import judge_calls
+from checker.history.s3.keys import ABSENT, Found, Step
+from checker.history.s3.order import STATES_MAX, contradiction, has_order
+from checker.history.s3.promises import PROMISES
+from checker.history.s3.replay import SPEC, replay
+from checker.modelcheck import model
+from checker.tla import tlc
 
 SUITE: Final = model.read_suite("s3", SPEC.parent)
 KEY: Final = "run/folder/key"
@@ -171,7 +172,7 @@ def by_brute_force(left: Sequence[Step], value: str = ABSENT) -> bool:
 
 def test_a_stale_read_is_reported_before_any_long_search(monkeypatch: pytest.MonkeyPatch) -> None:
     budgets: list[int] = []
-    monkeypatch.setattr("checker.consistency.s3.freshness.has_order", lambda _, states_max: budgets.append(states_max))
+    monkeypatch.setattr("checker.history.s3.freshness.has_order", lambda _, states_max: budgets.append(states_max))
     anomalies = find_model("s3").check([as_operation(each) for each in (put(1, 2, "a"), get(3, 4, ""))])
     assert next(iter(anomalies)).name == "read-after-write" and max(budgets) < STATES_MAX
 

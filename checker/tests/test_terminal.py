@@ -8,9 +8,9 @@ from xml.etree import ElementTree
 import pytest
 from rich.table import Table
 
+from checker.cli.verify_command import _summarize, junit_xml
 from checker.terminal import Terminal, echo, echo_json
 from checker.verdict import HistoryFault, Verdict
-from checker.verify_command import _summarize, junit_xml
 
 ROOT = Path(__file__).resolve().parents[2]
 HOSTILE = "a\x1b[2Jb\rc\x9b31md\u202ee\x00f"

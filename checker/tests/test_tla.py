@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from checker import manifest as manifests
-from checker import tla_source as source
 from checker.errors import CannotCheck
-from checker.tla_value import Function, Set, Text, parse, parse_shape, show
+from checker.tla import tla_source as source
+from checker.tla.tla_value import Function, Set, Text, parse, parse_shape, show
+from checker.trace import manifest as manifests
 
 SPECS = Path(__file__).parents[2] / "spec"
 MODULE = """---- MODULE Sample ----

@@ -2,8 +2,8 @@
 
 import pytest
 
-from checker import tla_source
-from checker.tla_formula import Exists, If, Junction, Let, body_of, one_line, outermost
+from checker.tla import tla_source
+from checker.tla.tla_formula import Exists, If, Junction, Let, body_of, one_line, outermost
 
 
 def tree(text: str) -> object:

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from checker import tlc
 from checker.errors import CannotCheck
+from checker.tla import tlc
 
 pytestmark = pytest.mark.gate
 

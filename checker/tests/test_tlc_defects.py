@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from checker import tlc, tlc_defects
+from checker.tla import tlc, tlc_defects
 
 pytestmark = pytest.mark.gate
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from checker.cli import app
+from checker.cli.main import app
 from checker.tests.conftest import TOY, LockRun
 from checker.verdict import Verdict
 from checker.verify import Options, verify

@@ -5,10 +5,10 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner, Result
 
-from checker import manifest as manifests
-from checker.cli import app
+from checker.cli.main import app
+from checker.modelcheck.weakenings import parts, weakened, weakenings
 from checker.tests.conftest import LockRun
-from checker.weakenings import parts, weakened, weakenings
+from checker.trace import manifest as manifests
 
 pytestmark = pytest.mark.gate
 
@@ -173,7 +173,7 @@ def test_a_weakening_under_which_tlc_fails_is_noticed_and_the_others_are_judged(
 def test_the_longer_traces_are_tried_if_the_shortest_notice_nothing(
     corpus: LockRun, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("checker.weaken.FIRST_EVENTS", 2)
+    monkeypatch.setattr("checker.modelcheck.weaken.FIRST_EVENTS", 2)
     assert "the corpus accepts 'stolen'" in weaken(corpus, "--only", "Take: TRUE instead of holder").output
 
 

@@ -16,12 +16,12 @@ from pathlib import Path
 from typing import Final
 
 from ci.bench import cluster
-from impl.archive.face import Archive
+from impl.archive.interface import Archive
 from impl.archive.s3 import open_s3
 from impl.archive.settings import S3Settings
-from impl.doors import RealClock, RealRandom
+from impl.environment import RealClock, RealRandom
 from impl.errors import NotInArchive
-from tracegen.backend.spawning import free_ports
+from tracegen.backends.spawning import free_ports
 
 OBJECTS: Final = 1500
 BODY_BYTES: Final = 16 * 1024

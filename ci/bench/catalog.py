@@ -14,9 +14,9 @@ from pathlib import Path
 from typing import Any
 
 from ci.bench.cluster import cpu_s
-from integration.closed_nodes import ClosedNodes
-from integration.cluster import Reply, running
-from integration.test_engines import engine
+from integration.lakehouse.test_engines import engine
+from integration.support.closed_nodes import ClosedNodes
+from integration.support.cluster import Reply, running
 from tracegen.systems.amberio.drills import appends
 
 TABLES = int(os.environ.get("BENCH_TABLES", "10000"))

@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 
 from ci.bench import cluster
-from tracegen.certificate.verdict import Certificate
+from tracegen.systems.s3.verdict import Certificate
 
 ACCESS_KEY, SECRET = "AKIABENCHMARK", "benchmark-secret"
 

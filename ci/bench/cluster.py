@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from tracegen.backend.spawning import free_ports
+from tracegen.backends.spawning import free_ports
 
 START_S = 60.0
 TICKS_S = os.sysconf("SC_CLK_TCK")

@@ -19,7 +19,7 @@ from pathlib import Path
 from impl.bodies import codec
 from impl.bodies.backends import BACKENDS
 from impl.model import PART_BYTES, Code
-from integration.cluster import Nodes, blob, running, wait_until
+from integration.support.cluster import Nodes, blob, running, wait_until
 
 MIB, GIB = 1024**2, 1024**3
 OBJECT_BYTES, OBJECTS, ROUNDS = 64 * MIB, 8, 10

@@ -8,7 +8,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from ci.bench.cluster import Target, amberio
-from integration.grpc_client import Client, channel_to
+from integration.support.grpc_client import Client, channel_to
 
 PAIRS = 1000
 BODY = bytes(4096)

@@ -15,11 +15,11 @@ from typing import Annotated
 
 import typer
 
-from tracegen.backend.sim.session import simulate
-from tracegen.guide.steer import Guide
-from tracegen.places import RunPlaces
-from tracegen.scenario import Scenario
-from tracegen.swarm.draw import draw
+from tracegen.core.run_paths import RunPlaces
+from tracegen.core.scenario import Scenario
+from tracegen.search.guide.steer import Guide
+from tracegen.search.swarm.draw import draw
+from tracegen.systems.amberio.sim.session import simulate
 from tracegen.systems.amberio.watch import events
 from tracegen.systems.amberio.watch.reached import Reached, reached_in
 

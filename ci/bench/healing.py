@@ -16,7 +16,7 @@ import urllib.request
 from pathlib import Path
 
 from ci.bench import cluster
-from tracegen.backend.spawning import free_ports
+from tracegen.backends.spawning import free_ports
 
 OBJECTS = 10_000
 BODY_BYTES = 4096

@@ -20,7 +20,7 @@ from typing import Any
 
 from ci.bench import cluster, healing
 from ci.bench.healing import HEALED, OBJECTS
-from tracegen.backend.spawning import free_ports
+from tracegen.backends.spawning import free_ports
 
 ROUNDS = 3
 CLIENTS = 8

@@ -13,8 +13,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from random import Random
 
-from checker.consistency import History, find_model, judge, read_history, write_history
-from checker.tests.consistency.reference import LISTS, SYSTEMS, System, simulate, weak_database
+from checker.history import History, find_model, judge, read_history, write_history
+from checker.tests.history.reference import LISTS, SYSTEMS, System, simulate, weak_database
 
 AMPLE_S = 300
 

@@ -19,8 +19,8 @@ from impl.access.policy import parse_identity
 from impl.access.policy_conditions import Connection, RequestProperties
 from impl.access.principal import Principal
 from impl.access.tests.policies import S3, Statement, allow, document
-from integration.cluster import running
-from integration.iam_cluster import Caller, IamNodes
+from integration.support.cluster import running
+from integration.support.iam_cluster import Caller, IamNodes
 
 USERS = int(os.environ.get("BENCH_USERS", "10000"))
 ROUNDS = 40

@@ -14,8 +14,8 @@ from ci.bench.growth import fill
 from impl.api.s3.bucket.lists import object_entries
 from impl.api.s3.wire import shapes, xml
 from impl.model import ReplicaSet
+from impl.node.coordinator.lister import Lister, Objects, summarised
 from impl.node.limits import Timing
-from impl.node.request.lister import Lister, Objects, summarised
 from impl.node.tests.rig import seen_by
 from impl.server.main import YOUNG_OBJECTS_MAX
 from impl.storage.tests.rig import opened

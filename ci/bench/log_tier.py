@@ -18,9 +18,9 @@ from functools import partial
 from pathlib import Path
 
 from impl.archive.directory import open_directory
-from impl.doors import RealClock, RealDisk, RealRandom
-from impl.logtier.log.face import BLIND, Proposal
+from impl.environment import RealClock, RealDisk, RealRandom
 from impl.logtier.log.file import SEGMENT_BYTES, Contents, FileLog
+from impl.logtier.log.interface import BLIND, Proposal
 from impl.logtier.service import LogService
 from impl.logtier.settings import MIB, LogSettings
 from impl.logtier.tier import Surroundings
@@ -32,9 +32,9 @@ from impl.storage.log.engine import Engine, Row
 from impl.storage.log.files import RealFiles
 from impl.storage.log.pager import Layout
 from impl.storage.memory import Budget
-from integration.cluster import running
-from integration.logged import Logged
-from integration.packages import ROOT
+from integration.support.cluster import running
+from integration.support.logged import Logged
+from integration.support.packages import ROOT
 
 ENTRIES = int(os.environ.get("ENTRIES", "1000000"))
 SHIPPED_MIB = 128

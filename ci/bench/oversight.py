@@ -12,7 +12,7 @@ from impl.api.admin.limits import LimitsAdmin
 from impl.api.admin.oversight import Oversight
 from impl.api.http.exchange import Answer, Operation, Request
 from impl.api.http.routes import Route
-from impl.doors import RealClock
+from impl.environment import RealClock
 
 REQUESTS = 20_000
 ROUNDS = 5

@@ -15,8 +15,8 @@ from itertools import count
 from pathlib import Path
 
 from ci.bench.cluster import put_blobs
-from integration.changing import Changing, under_load
-from integration.cluster import running
+from integration.support.changing import Changing, under_load
+from integration.support.cluster import running
 
 OBJECTS = int(os.environ.get("OBJECTS", "100000"))
 CONNECTIONS = 16

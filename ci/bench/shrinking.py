@@ -17,11 +17,11 @@ from typing import Annotated
 
 import typer
 
-from tracegen.errors import HarnessError
+from tracegen.core.errors import HarnessError
+from tracegen.core.run_paths import RunPlaces
 from tracegen.mutants import catalogue
-from tracegen.places import RunPlaces
-from tracegen.shrink.shrinking import BUDGET_S, Shrunk, shrink
-from tracegen.swarm.trial import try_seed
+from tracegen.search.shrink.shrinking import BUDGET_S, Shrunk, shrink
+from tracegen.search.swarm.trial import try_seed
 
 OPERATIONS_MAX = 12
 FAULTS_MAX = 2

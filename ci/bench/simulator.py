@@ -8,11 +8,11 @@ import tempfile
 import time
 from pathlib import Path
 
-from tracegen.backend.sim.cluster import SimCluster
-from tracegen.backend.sim.loop import SimLoop
-from tracegen.places import RunPlaces
-from tracegen.scenario import ClusterShape
-from tracegen.swarm.pool import try_seeds
+from tracegen.backends.sim.loop import SimLoop
+from tracegen.core.run_paths import RunPlaces
+from tracegen.core.scenario import ClusterShape
+from tracegen.search.swarm.pool import try_seeds
+from tracegen.systems.amberio.sim.cluster import SimCluster
 
 IDLE_S = 10.0
 NODES = (1, 3, 7)

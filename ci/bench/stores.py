@@ -15,7 +15,7 @@ from pathlib import Path
 from ci.bench import cluster
 from ci.bench.cluster import Target, running
 from ci.bench.load import KEY_ID, REGION, SECRET, Load, send_once
-from tracegen.backend.spawning import free_ports
+from tracegen.backends.spawning import free_ports
 
 BUCKET = "/bench"
 _GARAGE = """

@@ -16,15 +16,15 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from impl.volumes.log.objects import EMPTY, Objects
-from impl.volumes.log.runs import Run
-from impl.volumes.log.tree import Tree
-from impl.volumes.tests.rig import Rig
+from impl.services.volumes.log.objects import EMPTY, Objects
+from impl.services.volumes.log.runs import Run
+from impl.services.volumes.log.tree import Tree
+from impl.services.volumes.tests.rig import Rig
 from integration.block import guest
 from integration.block.nodes import MIB, BlockNodes, run
-from integration.cluster import running, wait_until
-from integration.packages import need
-from tracegen.backend.spawning import free_ports
+from integration.support.cluster import running, wait_until
+from integration.support.packages import need
+from tracegen.backends.spawning import free_ports
 
 SIZE_BYTES = 64 * MIB
 JOB_S = int(os.environ.get("JOB_S", "5"))

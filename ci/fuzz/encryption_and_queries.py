@@ -5,18 +5,18 @@ from contextlib import suppress
 from itertools import islice
 from typing import Final
 
-from impl.api.encryption import frames
-from impl.api.encryption.envelope import Envelope, Method, envelope_of
-from impl.api.encryption.service import key_name
-from impl.api.s3.select.job import run
-from impl.api.s3.select.request import Job, SelectObjectContentRequest
 from impl.api.s3.wire import properties, sse, xml_structs
 from impl.api.s3.wire.errors import InvalidQuery
 from impl.errors import BadSeal, KeyUnavailable
 from impl.keys.master import configured
 from impl.keys.settings import DEFAULT_KEY, EncryptionSettings
 from impl.model import ENVELOPE
-from impl.rules.website import Page
+from impl.services.encryption import frames
+from impl.services.encryption.envelope import Envelope, Method, envelope_of
+from impl.services.encryption.service import key_name
+from impl.services.rules.website import Page
+from impl.services.select.job import run
+from impl.services.select.request import Job, SelectObjectContentRequest
 
 _KEYS: Final = configured(EncryptionSettings(), "a secret")
 _ENVELOPE: Final = Envelope(Method("AES256"), _KEYS.current[DEFAULT_KEY].seal(b"k", ""), (frames.Run(1, 2, 70_000),))

@@ -12,11 +12,11 @@ from impl.api.s3.object.restores import RestoreRequest
 from impl.api.s3.wire import lock_headers, rule_checks, xml_structs
 from impl.model import Head
 from impl.protocol.retention import lock_of
-from impl.rules.access_logs import BucketLoggingStatus
-from impl.rules.lifecycle import LifecycleConfiguration, Schedule
-from impl.rules.notification import NotificationConfiguration
-from impl.rules.object_lock import LegalHold, ObjectLockConfiguration, Retention
-from impl.rules.replication import ReplicationConfiguration, Stamp
+from impl.services.rules.access_logs import BucketLoggingStatus
+from impl.services.rules.lifecycle import LifecycleConfiguration, Schedule
+from impl.services.rules.notification import NotificationConfiguration
+from impl.services.rules.object_lock import LegalHold, ObjectLockConfiguration, Retention
+from impl.services.rules.replication import ReplicationConfiguration, Stamp
 
 _HEAD: Final = Head(1, False, "etag", 10**6, "", 1_800_000_000_000, b"", (), (), (("x-amz-tagging", "a=b"),))
 _ON: Final = "<Status>Enabled</Status>"

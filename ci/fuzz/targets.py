@@ -27,13 +27,13 @@ from impl.api.s3.bucket import listing
 from impl.api.s3.call import bare_names, query_arguments
 from impl.api.s3.tests.test_chunked import CHAIN, encode
 from impl.api.s3.tests.test_forms_policy import signed
-from impl.api.s3.wire import cors, error_answers, metadata, tags, xml_requests
+from impl.api.s3.wire import cors, error_responses, metadata, tags, xml_requests
 from impl.api.s3.wire.checksums import declared_by, of_new_upload
 from impl.api.s3.wire.chunked import decoder_for
 from impl.api.s3.wire.forms import FormReader
 from impl.api.s3.wire.forms_policy import check_policy, read_policy, verify_form
 from impl.api.s3.wire.names import copy_source, target
-from impl.doors import RealRandom
+from impl.environment import RealRandom
 from impl.errors import AmberioError
 from impl.model import Head
 
@@ -57,9 +57,9 @@ class Target(msgspec.Struct, frozen=True):
         try:
             self.read(fuzzed)
         except AmberioError as error:
-            answer = error_answers.answer(error)
+            answer = error_responses.answer(error)
             if 400 <= answer.status < 500 or answer.status in (304, 501):
-                error_answers.error_xml(error, "/", "id")
+                error_responses.error_xml(error, "/", "id")
                 return False
             raise
         return True

@@ -9,26 +9,26 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from checker import manifest
-from checker.results import results_page
+from checker.modelcheck.results import results_page
+from checker.trace import manifest
 from ci.reference import admin, condition_keys, configuration, dashboards, errors, grafana, iam, metrics, s3, trace
 
 ROOT: Final = Path(__file__).resolve().parents[2]
 GENERATED: Final[dict[str, Callable[[], str]]] = {
-    "docs/configuration.md": configuration.document,
-    "docs/configuration.schema.json": lambda: _schema_file(configuration.json_schema()),
-    "docs/manifest.schema.json": lambda: _schema_file(manifest.json_schema()),
-    "docs/admin-api.md": admin.document,
-    "docs/condition-keys.md": condition_keys.document,
-    "docs/errors.md": errors.document,
-    "docs/iam-actions.md": iam.document,
-    "docs/metrics.md": metrics.document,
-    "docs/s3.md": s3.document,
+    "docs/reference/configuration.md": configuration.document,
+    "docs/reference/configuration.schema.json": lambda: _schema_file(configuration.json_schema()),
+    "docs/reference/manifest.schema.json": lambda: _schema_file(manifest.json_schema()),
+    "docs/reference/admin-api.md": admin.document,
+    "docs/reference/condition-keys.md": condition_keys.document,
+    "docs/reference/errors.md": errors.document,
+    "docs/reference/iam-actions.md": iam.document,
+    "docs/reference/metrics.md": metrics.document,
+    "docs/reference/s3.md": s3.document,
     "spec/trace.schema.json": trace.schema,
     "spec/README.md": lambda: trace.with_events((ROOT / "spec/README.md").read_text(encoding="utf-8")),
     "spec/RESULTS.md": lambda: results_page(ROOT / "spec"),
     **{
-        f"ci/monitoring/dashboards/{name}.json": partial(grafana.document, name, dashboard)
+        f"examples/deploy/monitoring/dashboards/{name}.json": partial(grafana.document, name, dashboard)
         for name, dashboard in dashboards.DASHBOARDS.items()
     },
 }

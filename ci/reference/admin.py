@@ -1,4 +1,4 @@
-"""docs/admin-api.md: the operations of the admin API, from their declarations."""
+"""docs/reference/admin-api.md: the operations of the admin API, from their declarations."""
 
 from typing import Final
 
@@ -12,7 +12,7 @@ _BEGIN: Final = """\
 
 Each node serves these under `/_admin/v1`, in JSON; `amberio openapi` prints all their inputs and results. Sign requests
 as for S3, or send a bearer token. [Errors](errors.md#native-api) are those of the native API. Any node passes an
-operation on to the `{node}` that it names. See also [administration](admin.md).
+operation on to the `{node}` that it names. See also [administration](../operate/admin.md).
 
 | operation | policy action | what it does |
 |---|---|---|

@@ -1,4 +1,4 @@
-"""docs/condition-keys.md: the condition keys of policies, from the table that the server itself uses."""
+"""docs/reference/condition-keys.md: the condition keys of policies, from the table that the server itself uses."""
 
 from collections.abc import Iterable
 from itertools import groupby

@@ -1,4 +1,4 @@
-"""docs/configuration.md and the configuration's JSON schema: every key, from the code that reads it."""
+"""docs/reference/configuration.md and the configuration's JSON schema: every key, from the code that reads it."""
 
 import re
 from pathlib import Path
@@ -10,7 +10,7 @@ from impl.config.file import read_settings
 from impl.config.section import Faults, Section
 
 _CODE: Final = {
-    "rs.k": "[erasure coding](erasure-coding.md) of bodies above 64 KiB: data shards of a Reed-Solomon code",
+    "rs.k": "[erasure coding](../operate/erasure-coding.md) of bodies above 64 KiB: data shards of a Reed-Solomon code",
     "rs.m": "its parity shards: so many may be lost",
     "lrc.k": "instead: data shards of a locally repairable code",
     "lrc.local": "the groups that they form, each with a parity",
@@ -23,13 +23,13 @@ MEANINGS: Final = {
         "nodes[].node_id": "the node's name: 1 to 32 letters, digits, `-` or `_`",
         "nodes[].bind_addr": "where it listens, as host:port",
         "nodes[].advertise_addr": "where others reach it; without it, at `bind_addr`",
-        "nodes[].added": "the cluster was initialised without it ([membership](membership.md))",
+        "nodes[].added": "the cluster was initialised without it ([membership](../operate/membership.md))",
         "nodes[].rack": "its failure domain: replicas are spread over racks",
         "nodes[].disks[].path": "a directory for data; which disks a node has is fixed at its first start",
         "nodes[].disks[].weight": "the disk's share of the node's data, relative to the others",
         "nodes[].tls_bind_addr": "where it also serves clients over TLS; needs `tls`",
         "nodes[].grpc_bind_addr": "a port for gRPC only; with TLS if the node has a `tls_bind_addr`",
-        "nodes[].nbd_bind_addr": "where it serves [volumes](volumes.md) by NBD; the usual port is 10809",
+        "nodes[].nbd_bind_addr": "where it serves [volumes](../operate/volumes.md) by NBD; the usual port is 10809",
         "nodes[].iscsi_bind_addr": "the same for iSCSI; 3260",
         "nodes[].nvme_bind_addr": "the same for NVMe over TCP; 4420",
         "nodes[].peer_bind_addr": "a port for other nodes and operators only; `bind_addr` then serves only clients",
@@ -41,21 +41,21 @@ MEANINGS: Final = {
     "auth": {"cluster_secret": "authenticates nodes to each other; the same for all, 8 characters or more"},
     "s3": {
         "enabled": "serve the S3 API",
-        "credentials_file": "the access keys ([`access.md`](access.md)); without it, all requests are denied",
+        "credentials_file": "the access keys ([`access.md`](../operate/access.md)); without it, all requests are denied",
         "region": "the region that clients sign for",
         "domains": "domains for virtual-hosted buckets: `BUCKET.DOMAIN`",
         "anonymous": "anyone may do anything through S3: for tests and trusted networks",
         "simple_keys": "allow key and secret in the headers `x-access-key` and `x-secret-key`",
         "signature_v2": "allow AWS Signature Version 2, which boto3 presigns URLs and forms with by default",
-        "website_domains": "domains for [websites](website.md): `BUCKET.DOMAIN`",
+        "website_domains": "domains for [websites](../operate/website.md): `BUCKET.DOMAIN`",
         "customer_keys_without_tls": "accept SSE-C keys over plain HTTP, as behind a proxy that ends TLS",
         "part_bytes_min": "the minimum size of each part of a multipart upload but the last; AWS has 5 MiB",
-        "rules.lifecycle_every_s": "seconds between two passes of the [lifecycle](lifecycle.md) worker",
+        "rules.lifecycle_every_s": "seconds between two passes of the [lifecycle](../operate/lifecycle.md) worker",
         "rules.lifecycle_day_s": "the length of a day for lifecycle rules; shorten it only in tests",
-        "rules.access_logs_every_s": "seconds after which a node writes the [access logs](access-logs.md) it holds",
+        "rules.access_logs_every_s": "seconds after which a node writes the [access logs](../operate/access-logs.md) it holds",
         "rules.deliver_every_s": "seconds between two searches for changes that targets are owed",
         "rules.backlog_max": "deliveries that may wait for one bucket; beyond, its writes get 503 SlowDown",
-        "rules.targets[].name": "what [notifications](notifications.md) and [replication](replication.md) call it",
+        "rules.targets[].name": "what [notifications](../operate/notifications.md) and [replication](../operate/replication.md) call it",
         "rules.targets[].kind": "`webhook` and `file` take notifications, `s3` takes replicas",
         "rules.targets[].accounts": "required: the accounts whose buckets may use it; `*` for all",
         "rules.targets[].url": "the address of a webhook, or the endpoint of an S3 store",
@@ -69,17 +69,17 @@ MEANINGS: Final = {
     },
     "access": {
         "trusted_proxies": "addresses or networks whose `X-Forwarded-For` and `X-Forwarded-Proto` are believed",
-        "oidc_issuers": "the URLs that accounts may register as [OpenID Connect providers](iam.md#sessions)",
+        "oidc_issuers": "the URLs that accounts may register as [OpenID Connect providers](../operate/iam.md#sessions)",
     },
     "native": {"anonymous": "anyone may do anything through the native API"},
     "grpc": {
-        "enabled": "serve [gRPC](grpc.md) on the ports for clients; with access keys, it needs `s3.simple_keys`",
+        "enabled": "serve [gRPC](../operate/grpc.md) on the ports for clients; with access keys, it needs `s3.simple_keys`",
         "calls_max": "calls at once; beyond, the address with most of them loses the slowest",
         "message_bytes_max": "bytes of one message; larger objects are streamed",
     },
     "monitoring": {"anonymous": "which of `healthz` (with `/_health` and `/_ready`) and `metrics` need no credentials"},
     "opentelemetry": {
-        "endpoint": "the URL of a collector for [spans](monitoring.md#spans), by OTLP over HTTP",
+        "endpoint": "the URL of a collector for [spans](../operate/monitoring.md#spans), by OTLP over HTTP",
         "sample_ratio": "the share of requests that get a span, up to 1; a client's `traceparent` overrides it",
     },
     "tls": {
@@ -100,7 +100,7 @@ MEANINGS: Final = {
         "trace_file": "for tests on one machine: all nodes append the events of `Volume.tla` to this file",
     },
     "log": {
-        "backend": "the ordered log of the [log-authoritative tier](log-tier.md): `file` in the node itself, for a "
+        "backend": "the ordered log of the [log-authoritative tier](../operate/log-tier.md): `file` in the node itself, for a "
         "cluster of one; `server`, which is `amberio log serve`; or `redis`",
         "buckets": "the buckets that the log decides, or `*` for all; name a bucket before you create it",
         "directory": "for `file` and `server`: where the log is",
@@ -133,7 +133,7 @@ MEANINGS: Final = {
     "encryption": {
         "keys[].name": "the name of a master key; of those with the same name, the first encrypts and all decrypt",
         "keys[].secret": "32 random bytes as text, best as `${NAME}`; `auth.cluster_secret` is the last `default` key",
-        "rotation_grace_s": "seconds that a rotation waits for writes in progress ([encryption](encryption.md))",
+        "rotation_grace_s": "seconds that a rotation waits for writes in progress ([encryption](../operate/encryption.md))",
         "vault.address": "the URL of Vault, which has the SSE-KMS keys that are not in `keys`",
         "vault.token": "a token for it, best as `${NAME}`",
         "vault.token_file": "instead, a file with the token, such as Vault Agent's sink; read for each request",
@@ -143,7 +143,7 @@ MEANINGS: Final = {
         "vault.timeout_s": "seconds that a request to it may take",
     },
     "archive": {
-        "archive_type": "the kind of archive ([`archive.md`](archive.md))",
+        "archive_type": "the kind of archive ([`archive.md`](../operate/archive.md))",
         "mode": "when a write is answered: once the archive has it, or before; `none`: it is not archived",
         "rules[].prefix": "paths with this prefix, bucket included, have their own mode; the longest match wins",
         "rules[].mode": "their mode",
@@ -196,7 +196,7 @@ MEANINGS: Final = {
         "drain_s": "seconds that it then waits for requests to finish",
         "request_s": "seconds that a request may wait for its quorum, or for memory",
         "read_leases": "read buckets, identities and uploads from memory under a lease; false costs round trips, "
-        "and assumes nothing about the rate of this node's clock ([why](decisions.md))",
+        "and assumes nothing about the rate of this node's clock ([why](../internals/decisions.md))",
         "cache_bytes": "memory for cached heads",
         "unread_bytes_max": "memory for bodies that have arrived and wait",
         "uploads_bytes_max": "memory for uploads under way",
@@ -209,12 +209,12 @@ MEANINGS: Final = {
         "worker_s": "seconds that a job in a worker may take; ten times as many to compact or filter a table",
     },
     "storage": {
-        "engine": "what keeps the metadata and small bodies ([how to choose](engines.md)); nodes may differ",
+        "engine": "what keeps the metadata and small bodies ([how to choose](../internals/engines.md)); nodes may differ",
         "path": "a node without `disks` keeps its data in the directory `NODE_ID` below this one",
         "memory_bytes_max": "how much the engine `memory` holds, bodies included; then it is a full disk",
         "erasure.data_blocks": "another name of `bodies.rs.k`",
         "erasure.parity_blocks": "another name of `bodies.rs.m`",
-        "wal.sync": "for the [log tier](log-tier.md): whether a node syncs each batch; the log has it in any case",
+        "wal.sync": "for the [log tier](../operate/log-tier.md): whether a node syncs each batch; the log has it in any case",
         "wal.segment_bytes": "the size of the files of its write-ahead log",
         "wal.compression": "whether their records are compressed by zstd",
     },
@@ -249,13 +249,13 @@ MEANINGS: Final = {
         "access_every": "log every n-th request; 0: only those that fail",
     },
     "audit": {
-        "objects": "record writes and deletes of objects in the [audit log](admin.md#audit-log), too",
+        "objects": "record writes and deletes of objects in the [audit log](../operate/admin.md#audit-log), too",
         "events_max": "how many events of each kind a node keeps; each takes about 400 bytes",
         "directory": "where the node keeps them; no two nodes may share it",
     },
-    "catalog": {"enabled": "serve the [Iceberg catalog](iceberg.md), and maintain its tables"},
-    "sharing": {"enabled": "serve [Delta Sharing](delta-sharing.md) to recipients"},
-    "console": {"enabled": "serve the [console](console.md), and put stored pages into a sandbox"},
+    "catalog": {"enabled": "serve the [Iceberg catalog](../operate/iceberg.md), and maintain its tables"},
+    "sharing": {"enabled": "serve [Delta Sharing](../operate/delta-sharing.md) to recipients"},
+    "console": {"enabled": "serve the [console](../operate/console.md), and put stored pages into a sandbox"},
     "trace": {
         "enabled": "write a trace that `checker` can judge",
         "directory": "where traces are written; required with `enabled`",
@@ -301,10 +301,10 @@ _BEGIN: Final = """\
 
 A configuration is a YAML file; if it contains a secret, it must be private (`chmod 600`). `${NAME}` in a text is
 taken from the environment. Relative paths begin at the file's own directory. All nodes of a cluster can be given the
-same file. An unknown key is refused. `SIGHUP` reloads the file ([`restarts.md`](restarts.md)).
+same file. An unknown key is refused. `SIGHUP` reloads the file ([`restarts.md`](../operate/restarts.md)).
 
 For completion and checks in your editor, point it to the [JSON schema](configuration.schema.json), for example with the
-first line `# yaml-language-server: $schema=docs/configuration.schema.json`. The schema knows keys, types and ranges;
+first line `# yaml-language-server: $schema=docs/reference/configuration.schema.json`. The schema knows keys, types and ranges;
 required keys, and rules that involve several, are checked when a node starts.
 """
 

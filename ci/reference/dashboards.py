@@ -1,6 +1,6 @@
-"""The Grafana dashboards in ci/monitoring/dashboards, a row for each panel.
+"""The Grafana dashboards in examples/deploy/monitoring/dashboards, a row for each panel.
 
-`integration/test_monitoring.py` runs each query on a Prometheus that has scraped a cluster.
+`integration/admin/test_monitoring.py` runs each query on a Prometheus that has scraped a cluster.
 """
 
 from collections.abc import Callable

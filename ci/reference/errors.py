@@ -1,4 +1,4 @@
-"""docs/errors.md: the errors of each API, from their classes, and the exit codes of all commands, from their tables."""
+"""docs/reference/errors.md: the errors of each API, from their classes, and the exit codes of all commands, from their tables."""
 
 import inspect
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -6,15 +6,15 @@ from itertools import chain
 from types import ModuleType
 from typing import Final
 
-import checker.exit_codes
-import tracegen.exit_codes
+import checker.cli.exit_codes
+import tracegen.cli.exit_codes
 from impl import cli, errors
 from impl.access import errors as access_errors
 from impl.access.iam import errors as iam_errors
 from impl.api.iceberg import errors as iceberg_errors
 from impl.api.s3.wire import auth_errors
 from impl.api.s3.wire import errors as s3_errors
-from impl.api.s3.wire.error_answers import NODE_ERRORS
+from impl.api.s3.wire.error_responses import NODE_ERRORS
 from impl.errors import AmberioError, ConfigError, InternalError, RegistryUnavailable
 from impl.server import command_line
 from impl.server.program import PROGRAM
@@ -56,7 +56,7 @@ _EXIT: Final = """
 ## Exit codes
 
 Whatever ends with 2 says on standard error what was wrong, and what to do. That includes wrong arguments.
-The row `amberio` is for all commands that [administer a cluster](admin.md).
+The row `amberio` is for all commands that [administer a cluster](../operate/admin.md).
 """
 
 
@@ -102,8 +102,8 @@ def _of_commands() -> Iterator[Sequence[str]]:
     programs: Mapping[str, Mapping[str, Sequence[str]]] = {
         PROGRAM: command_line.EXIT_CODES,
         "amberio": {"": cli.EXIT_CODES},
-        "checker": checker.exit_codes.EXIT_CODES,
-        "tracegen": tracegen.exit_codes.EXIT_CODES,
+        "checker": checker.cli.exit_codes.EXIT_CODES,
+        "tracegen": tracegen.cli.exit_codes.EXIT_CODES,
     }
     for program, commands in programs.items():
         for command, meanings in commands.items():

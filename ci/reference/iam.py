@@ -1,4 +1,4 @@
-"""docs/iam-actions.md: every action of IAM and STS that boto3 has, and whether it is answered or refused."""
+"""docs/reference/iam-actions.md: every action of IAM and STS that boto3 has, and whether it is answered or refused."""
 
 import textwrap
 from collections.abc import Iterable
@@ -16,7 +16,7 @@ _BEGIN: Final = """\
 
 Every action that boto3 knows is here. Refused ones get `InvalidAction`: there are no passwords, MFA devices, SAML
 providers, certificates, instance profiles, service-linked roles or organisations, and no record of when a key was last
-used. A parameter that is not supported gets `ValidationError`. [Users, roles and tenants](iam.md) has the differences
+used. A parameter that is not supported gets `ValidationError`. [Users, roles and tenants](../operate/iam.md) has the differences
 from AWS."""
 
 

@@ -1,4 +1,4 @@
-"""docs/metrics.md: all metric families, from their rows in `impl/metrics.py`."""
+"""docs/reference/metrics.md: all metric families, from their rows in `impl/metrics.py`."""
 
 from typing import Final
 
@@ -24,7 +24,7 @@ _BEGIN: Final = """\
 <!-- written by `make reference` -->
 
 Each node serves its metrics at `/_metrics`, in the text format of Prometheus. That needs a root key, or
-`monitoring: {anonymous: [healthz, metrics]}` on a trusted network ([access](access.md)). Counters begin at 0 when the
+`monitoring: {anonymous: [healthz, metrics]}` on a trusted network ([access](../operate/access.md)). Counters begin at 0 when the
 process starts. A metric without a unit counts things.
 """
 

@@ -1,12 +1,12 @@
-"""docs/s3.md: the supported S3 operations, from the rows that the server itself uses."""
+"""docs/reference/s3.md: the supported S3 operations, from the rows that the server itself uses."""
 
 from collections.abc import Iterable
 from typing import Final
 
 from impl.api.s3.access import OF_ANY_KEY, OF_EACH
+from impl.api.s3.input_policy import EVERYWHERE, Wishes
 from impl.api.s3.operations import ROWS
 from impl.api.s3.rows import Row
-from impl.api.s3.wishes import EVERYWHERE, Wishes
 
 _PERMISSIONS: Final = {OF_ANY_KEY: "any key", OF_EACH: "`s3:DeleteObject` for each object"}
 _BEGIN: Final = """\
@@ -21,11 +21,11 @@ is refused, too.
 
 Honoured everywhere: {everywhere}.
 
-The permission is the action that a bucket policy must allow ([access](access.md)). For a version, it is the action for
+The permission is the action that a bucket policy must allow ([access](../operate/access.md)). For a version, it is the action for
 versions, such as `s3:GetObjectVersion`; for a copy, the source needs `s3:GetObject`, too.
 
 An operation that is not in this table answers `NotImplemented` (501). More on
-[encryption](encryption.md), [websites](website.md), [queries](select.md), and [smaller differences](s3-notes.md).
+[encryption](../operate/encryption.md), [websites](../operate/website.md), [queries](../operate/select.md), and [smaller differences](s3-notes.md).
 
 | operation | permission | honoured | harmless | refused |
 |---|---|---|---|---|

@@ -7,14 +7,14 @@ import jsonschema
 import pytest
 import typer
 
-import checker.cli
-import checker.exit_codes
-import tracegen.cli
-import tracegen.exit_codes
-from checker import manifest
-from checker.exit_codes import ExitCodes
+import checker.cli.exit_codes
+import checker.cli.main
+import tracegen.cli.exit_codes
+import tracegen.cli.main
+from checker.cli.exit_codes import ExitCodes
+from checker.trace import manifest
 from ci.reference import GENERATED, ROOT, configuration
-from tracegen.scenario import ClusterShape
+from tracegen.core.scenario import ClusterShape
 from tracegen.systems.amberio.node_config import Site, node_config
 
 
@@ -25,7 +25,10 @@ def test_a_generated_file_is_current(name: str) -> None:
 
 @pytest.mark.parametrize(
     ("app", "codes"),
-    [(checker.cli.app, checker.exit_codes.EXIT_CODES), (tracegen.cli.app, tracegen.exit_codes.EXIT_CODES)],
+    [
+        (checker.cli.main.app, checker.cli.exit_codes.EXIT_CODES),
+        (tracegen.cli.main.app, tracegen.cli.exit_codes.EXIT_CODES),
+    ],
 )
 def test_every_command_has_a_row_of_exit_codes_and_shows_it(app: typer.Typer, codes: dict[str, ExitCodes]) -> None:
     commands = typer.main.get_command(app).commands  # type: ignore[attr-defined]
@@ -63,5 +66,5 @@ def test_the_schema_accepts_a_manifest_but_no_unknown_key(name: str) -> None:
 
 
 def test_every_key_of_a_manifest_has_a_row_in_the_reference() -> None:
-    rows = re.findall(r"^\| (.*?) \|", (ROOT / "docs/manifests.md").read_text(encoding="utf-8"), re.MULTILINE)
+    rows = re.findall(r"^\| (.*?) \|", (ROOT / "docs/reference/manifests.md").read_text(encoding="utf-8"), re.MULTILINE)
     assert set(manifest.json_schema()["$defs"]["_File"]["properties"]) <= set(re.findall(r"`\[*(\w+)", " ".join(rows)))

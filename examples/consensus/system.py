@@ -10,8 +10,8 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from tracegen.errors import HarnessError
-from tracegen.systems.plugin import Call, Client, Node, Refused, System
+from tracegen.core.errors import HarnessError
+from tracegen.core.system import Call, Client, Node, Refused, System
 from tracegen.systems.workloads import WORKLOADS, Session
 
 BUGS = ("none", "forget-vote")

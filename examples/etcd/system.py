@@ -8,7 +8,7 @@ from contextlib import closing, suppress
 from http.client import HTTPConnection, HTTPResponse
 from typing import Any
 
-from tracegen.systems.plugin import Call, Client, Node, Refused, System
+from tracegen.core.system import Call, Client, Node, Refused, System
 
 TIMEOUT_S = 1.0
 LEASE_S = 2

@@ -15,9 +15,9 @@ from typing import Any
 
 from pg8000.native import Connection, DatabaseError
 
-from tracegen.errors import HarnessError
+from tracegen.core.errors import HarnessError
+from tracegen.core.system import Call, Client, Node, NoEffect, Refused, System
 from tracegen.systems.control import Control
-from tracegen.systems.plugin import Call, Client, Node, NoEffect, Refused, System
 from tracegen.systems.workloads import WORKLOADS, Session
 
 MODEL = "append:strict-serializable"  # plain serializability allows reads from before an acknowledged commit

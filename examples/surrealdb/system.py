@@ -5,7 +5,7 @@ import socket
 from pathlib import Path
 from typing import Any
 
-from tracegen.systems.plugin import Address, Call, Client, Node, Refused, System
+from tracegen.core.system import Address, Call, Client, Node, Refused, System
 
 STEPS = {
     "append": "UPSERT list:`{key}` SET items += [{value}]; LET ${name} = {value};",

@@ -13,12 +13,12 @@ from impl.access.acl import PRIVATE, Acl, Ownership, PublicAccessBlockConfigurat
 from impl.access.errors import InvalidRequest
 from impl.access.principal import Bindings
 from impl.model import BUCKETS_START, INLINE_BODY_BYTES_MAX, Attributes, Head
-from impl.rules.access_logs import LoggingEnabled
-from impl.rules.lifecycle import LifecycleConfiguration
-from impl.rules.notification import NotificationConfiguration
-from impl.rules.object_lock import ObjectLockConfiguration
-from impl.rules.replication import ReplicationConfiguration
-from impl.rules.website import WebsiteConfiguration
+from impl.services.rules.access_logs import LoggingEnabled
+from impl.services.rules.lifecycle import LifecycleConfiguration
+from impl.services.rules.notification import NotificationConfiguration
+from impl.services.rules.object_lock import ObjectLockConfiguration
+from impl.services.rules.replication import ReplicationConfiguration
+from impl.services.rules.website import WebsiteConfiguration
 
 START: Final = BUCKETS_START
 """The prefix of the paths of buckets' registers."""

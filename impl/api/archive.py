@@ -10,10 +10,10 @@ import msgspec
 from impl.api import arguments
 from impl.api.http.exchange import Answer, Operation, Request, json_answer
 from impl.api.http.routes import Route
-from impl.api.node_face import ArchiveOperations, Indexed, ObjectNode
 from impl.api.rights import on_list, on_object
 from impl.api.walking import Page, visible_page
 from impl.errors import InvalidArgument
+from impl.node.interface import ArchiveOperations, Indexed, ObjectNode
 
 PREFIX: Final = "/_/api/v1/archive"
 BLOBS: Final = PREFIX + "/blobs/"

@@ -5,9 +5,9 @@ from typing import Final
 
 from impl.access import bucket as registers
 from impl.access.bucket import Bucket
-from impl.api.node_face import ObjectNode
 from impl.errors import Conflict, NeverWritten
 from impl.model import Stored
+from impl.node.interface import ObjectNode
 from impl.protocol.change import Condition
 
 TRIES_MAX: Final = 8

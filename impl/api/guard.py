@@ -24,14 +24,14 @@ from impl.api import arguments
 from impl.api.http.body import BodyStream, require_digest
 from impl.api.http.exchange import Answer, Handler, Operation, Request, Right, RightOf
 from impl.api.http.routes import Route
+from impl.api.input_policy import OWNER_EXPECTED
 from impl.api.late_documents import check_again_at_end
-from impl.api.node_face import Made, Node
 from impl.api.quotas import Quotas
 from impl.api.rights import BLOBS
-from impl.api.write_wishes import OWNER_EXPECTED
-from impl.doors import Clock
+from impl.environment import Clock
 from impl.errors import AmberioError, Deleted, NeverWritten, OutcomeUnknown
 from impl.model import NULL_VERSION
+from impl.node.interface import Made, Node
 
 ADMIN: Final = "admin_"
 """How the names of the admin API's operations begin. No setting opens them to anonymous clients."""

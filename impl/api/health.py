@@ -15,8 +15,8 @@ from impl import metrics
 from impl.access.settings import HEALTH
 from impl.api.http.exchange import Answer, Handler, Operation, Request, json_answer
 from impl.api.http.routes import Route
-from impl.api.node_face import Node
-from impl.doors import Clock
+from impl.environment import Clock
+from impl.node.interface import Node
 
 LIVE: Final = "/_health"
 READY: Final = "/_ready"

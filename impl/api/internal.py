@@ -1,4 +1,4 @@
-"""The internal API, under /internal/v1 (docs/native-api.md): this replica's own records, for nodes and tools.
+"""The internal API, under /internal/v1 (docs/reference/native-api.md): this replica's own records, for nodes and tools.
 
 Every request must prove knowledge of the cluster secret (`nodes_only.py`). Client keys give no access.
 """
@@ -12,10 +12,10 @@ import msgspec
 from impl.api import arguments
 from impl.api.http.exchange import Answer, Handler, Operation, Request, json_answer
 from impl.api.http.routes import Route
-from impl.api.node_face import Healer, Replica
 from impl.api.nodes_only import NodesOnly
 from impl.errors import DigestMismatch, InvalidArgument, NeverWritten
 from impl.model import Ballot, Head, Register, head_digest, present, slot_of
+from impl.node.interface import Healer, Replica
 
 PREFIX: Final = "/internal/v1"
 PREFIXES_MAX: Final = 4096

@@ -10,8 +10,8 @@ from impl.access import bucket as registers
 from impl.access.auth import Verified
 from impl.api.http.body import BodyStream
 from impl.api.http.exchange import Request
-from impl.api.node_face import Node
 from impl.errors import Overloaded
+from impl.node.interface import Node
 
 
 def check_again_at_end(request: Request, verify: Callable[[], Awaitable[Verified]], node: Node) -> None:

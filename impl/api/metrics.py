@@ -22,7 +22,7 @@ from impl.api.http.body import BodyStream
 from impl.api.http.edge import Edge
 from impl.api.http.exchange import Answer, Operation, Request
 from impl.api.http.routes import Route
-from impl.doors import Clock
+from impl.environment import Clock
 from impl.host.freed_memory import resident_bytes
 
 SLOW_S: Final = 1.0

@@ -1,4 +1,4 @@
-"""The native API for clients, under /_/api/v1 (docs/native-api.md). Decides answers, renders none."""
+"""The native API for clients, under /_/api/v1 (docs/reference/native-api.md). Decides answers, renders none."""
 
 from collections.abc import Mapping
 from datetime import UTC, datetime
@@ -7,14 +7,11 @@ from typing import Final
 
 import msgspec
 
-from impl.api import arguments, conditions, write_wishes
+from impl.api import arguments, conditions, input_policy
 from impl.api.deletes import delete_current, mark
-from impl.api.encryption.envelope import envelope_of
-from impl.api.encryption.service import Encryption, default_of
 from impl.api.http.body import BodyStream, WholeBody, require_digest
 from impl.api.http.exchange import Answer, HeaderPairs, Operation, Request, error_answer, json_answer
 from impl.api.http.routes import Route
-from impl.api.node_face import BodySource, ObjectNode, Written
 from impl.api.quotas import Quotas
 from impl.api.rights import BLOBS, on_list, on_object, on_requested_path
 from impl.api.versions import blob_id, no_room, spelled
@@ -33,8 +30,11 @@ from impl.errors import (
     WriteIdReused,
 )
 from impl.model import INLINE_BODY_BYTES_MAX, DiskStatus, Head
+from impl.node.interface import BodySource, ObjectNode, Written
 from impl.protocol.change import Condition
 from impl.request_scope import LISTING_BYTES, reserve
+from impl.services.encryption.envelope import envelope_of
+from impl.services.encryption.service import Encryption, default_of
 
 PREFIX: Final = "/_/api/v1"
 HEALTH: Final = PREFIX + "/healthz"
@@ -157,8 +157,8 @@ class NativeApi:
         path = arguments.object_path(request.path[len(BLOBS) :])
         condition = _write_condition(request)
         query = arguments.query_arguments(request.query) if request.query else {}
-        write_wishes.check(request, query)
-        if (md5 := write_wishes.content_md5(request)) is not None:
+        input_policy.check(request, query)
+        if (md5 := input_policy.content_md5(request)) is not None:
             require_digest(request.body, "md5", md5, "Content-MD5")
         if _is_versioned(request, query):
             return await self._put_version(request, path, condition)
@@ -237,7 +237,7 @@ class NativeApi:
         path = arguments.object_path(request.path[len(BLOBS) :])
         condition = _write_condition(request)
         query = arguments.query_arguments(request.query) if request.query else {}
-        write_wishes.check(request, query)
+        input_policy.check(request, query)
         version = arguments.version_id(query.get("version"))
         write_id, node = _write_id(request), self.writers.into(request.bucket, request)
         if version is not None:

@@ -18,9 +18,9 @@ from impl.api import arguments
 from impl.api.bucket_registers import change_bucket, read_bucket
 from impl.api.http.exchange import Answer, Operation, Request, json_answer, read_body
 from impl.api.http.routes import Route
-from impl.api.node_face import ObjectNode
-from impl.doors import Clock
+from impl.environment import Clock
 from impl.errors import InvalidArgument
+from impl.node.interface import ObjectNode
 
 PREFIX: Final = "/_/api/v1/buckets"
 _BODY_BYTES_MAX: Final = 4096

@@ -15,9 +15,9 @@ from zlib import crc32
 
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 
-from impl.api.node_face import BodySource
 from impl.errors import DiskFailed, DiskFull
 from impl.model import INLINE_BODY_BYTES_MAX
+from impl.node.interface import BodySource
 
 PIECE_BYTES: Final = 256 * 1024
 CHECK_EVERY_BYTES: Final = 1024 * 1024

@@ -1,4 +1,4 @@
-"""The errors of an uninitialised node, which does not know its life yet (impl/node/life/birth.py)."""
+"""The errors of an uninitialised node, which does not know its life yet (impl/node/startup/bootstrap.py)."""
 
 from collections.abc import Callable, Sequence
 

@@ -4,8 +4,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Final, TypeVar
 
 from impl.access.bucket import Bucket
-from impl.api.node_face import Node
 from impl.model import Head
+from impl.node.interface import Node
 
 PAGE: Final = 1000
 

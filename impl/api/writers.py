@@ -13,21 +13,21 @@ from msgspec.structs import replace
 from impl.access.bucket import Bucket
 from impl.api.http.body import WholeBody
 from impl.api.http.exchange import Request
-from impl.api.node_face import BodySource, ObjectNode, Written
-from impl.api.outbox import owed
-from impl.api.outbox.entries import Entry, Origin, announced, finished, withdrawn
-from impl.api.outbox.registers import Outboxes
 from impl.api.s3.path_queues import PathQueues
 from impl.api.s3.wire.errors import NoSuchVersion, PreconditionFailed
 from impl.api.versions import spelled
 from impl.config.rules import RuleSettings
 from impl.errors import AmberioError, Locked, NoQuorum, OutcomeUnknown, Overloaded
 from impl.model import NULL_VERSION, Applied, Attributes, Stored, with_attribute
+from impl.node.interface import BodySource, ObjectNode, Written
 from impl.protocol.change import NO_CONDITION, Condition, recorded
 from impl.protocol.events import Operation
 from impl.protocol.retention import Lock, lock_of, with_lock
-from impl.rules.elements import Subject
-from impl.rules.replication import LATEST_HEADER, STATUS, Stamp
+from impl.services.outbox import pending
+from impl.services.outbox.entries import Entry, Origin, announced, finished, withdrawn
+from impl.services.outbox.registers import Outboxes
+from impl.services.rules.elements import Subject
+from impl.services.rules.replication import LATEST_HEADER, STATUS, Stamp
 
 
 class Writers:
@@ -151,9 +151,9 @@ class _Writer:
 
     def _entry(self, operation: Operation, path: str, terms: _Terms) -> Entry | None:
         """The entry for a change; None if no target is owed it."""
-        event = owed.event_of(operation, self._origin)
+        event = pending.event_of(operation, self._origin)
         subject = Subject(path.partition("/")[2], attributes=terms.get("attributes", ()))
-        if event is None or not (deliveries := tuple(owed.deliveries(self._bucket.documents, event, subject))):
+        if event is None or not (deliveries := tuple(pending.deliveries(self._bucket.documents, event, subject))):
             return None
         unique, now_ms = self._outboxes.new_id(), self._node.quorum_time().latest_ms
         write_id, bucket = terms["write_id"] or unique, self._bucket

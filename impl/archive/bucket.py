@@ -11,7 +11,7 @@ from typing import Final, Protocol
 
 import msgspec
 
-from impl.archive.face import NO_METADATA, Archived, Page
+from impl.archive.interface import NO_METADATA, Archived, Page
 
 
 class Label(msgspec.Struct, frozen=True):

@@ -14,12 +14,12 @@ from typing import Final, TypeVar
 import structlog
 
 from impl.archive.bucket import Condition, Label, UploadedPart
-from impl.archive.face import Archived, Page
 from impl.archive.failures import of_directory
+from impl.archive.interface import Archived, Page
 from impl.archive.remote import RemoteArchive
 from impl.archive.retries import Limits
 from impl.archive.tree import About, Part, Tree
-from impl.doors import Clock, Disk, Random, RealDisk
+from impl.environment import Clock, Disk, Random, RealDisk
 from impl.errors import ArchiveUnavailable, NotInArchive
 
 THREADS: Final = 4

@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from impl.archive.face import Archive, Archived
+from impl.archive.interface import Archive, Archived
 from impl.model import ARCHIVED_ETAG, ENVELOPE, STORED_BYTES, Attributes, Head
 
 LABEL: Final = "amberio-encrypted"

@@ -1,7 +1,7 @@
 """Maps failures of S3, botocore and the file system to `impl.errors`, with one table for each.
 
 ObjectRefused concerns a single object. ArchiveRefused may concern one object or all (a denied access looks the same
-either way): `impl/node/archiving/refusals.py` finds out which. Sources: the list of error codes in the S3 API
+either way): `impl/node/cache/refusals.py` finds out which. Sources: the list of error codes in the S3 API
 reference, MinIO's cmd/api-errors.go; botocore.exceptions.
 """
 

@@ -16,7 +16,7 @@ from urllib.parse import quote, unquote
 
 from impl.archive import encrypted
 from impl.archive.bucket import Label
-from impl.archive.face import CONTENT_TYPE, HEADERS, Archived, check_headers, check_metadata
+from impl.archive.interface import CONTENT_TYPE, HEADERS, Archived, check_headers, check_metadata
 from impl.errors import InvalidArgument
 from impl.model import STATE_START, Attributes, Head
 from impl.protocol.tiering import Seen, write_of

@@ -1,9 +1,9 @@
 """Opens the archive that the configuration names."""
 
 from impl.archive.directory import open_directory
-from impl.archive.face import Archive
+from impl.archive.interface import Archive
 from impl.archive.settings import ArchiveSettings
-from impl.doors import Clock, Disk, Random
+from impl.environment import Clock, Disk, Random
 
 
 async def open_archive(settings: ArchiveSettings, was_there: bool, clock: Clock, random: Random, disk: Disk) -> Archive:

@@ -16,7 +16,7 @@ import msgspec
 import structlog
 
 from impl.archive.bucket import ALWAYS, Bucket, Condition, Label, UploadedPart
-from impl.archive.face import (
+from impl.archive.interface import (
     CONTENT_TYPE,
     DIGEST_NAME,
     NO_METADATA,
@@ -35,7 +35,7 @@ from impl.archive.face import (
 from impl.archive.metrics import ArchiveMetrics
 from impl.archive.requests import InDoubt, Requests
 from impl.archive.retries import Limits
-from impl.doors import Clock, Random
+from impl.environment import Clock, Random
 from impl.errors import (
     ArchiveChanged,
     ArchiveCorrupted,

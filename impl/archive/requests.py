@@ -10,7 +10,7 @@ from typing import Final, TypeVar
 
 from impl.archive.metrics import CANCELLED, OK, ArchiveMetrics
 from impl.archive.retries import Breaker, Limits, RetryBudget, State, backoff_s
-from impl.doors import Clock, Random
+from impl.environment import Clock, Random
 from impl.errors import (
     AmberioError,
     ArchiveCorrupted,

@@ -19,12 +19,12 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
 from impl.archive.bucket import Condition, Label, UploadedPart
-from impl.archive.face import CONTENT_TYPE, Archived, Listed, Page
 from impl.archive.failures import as_archive_error
+from impl.archive.interface import CONTENT_TYPE, Archived, Listed, Page
 from impl.archive.remote import RemoteArchive
 from impl.archive.retries import Limits
 from impl.archive.settings import S3Settings
-from impl.doors import Clock, Random
+from impl.environment import Clock, Random
 from impl.errors import (
     AmberioError,
     ArchiveChanged,

@@ -9,7 +9,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from impl.archive.face import KEY_BYTES_MAX, PAGE_MAX
+from impl.archive.interface import KEY_BYTES_MAX, PAGE_MAX
 from impl.config.section import Section
 from impl.model import PATH_BYTES_MAX, SYSTEM_START, stays_in_bucket
 

@@ -6,7 +6,7 @@ it is new, replaced or deleted), a note records it; the notes of a process that 
 A process shows that it is alive by a lock on its notes, and a writer of a key holds one of LOCKS locks. These are file
 locks of the operating system, so several processes on one machine may share an archive.
 
-The archive is external to the node (`face.py`), like S3, so this module opens files itself.
+The archive is external to the node (`interface.py`), like S3, so this module opens files itself.
 """
 
 import contextlib
@@ -24,9 +24,9 @@ import msgspec
 import xxhash
 
 from impl.archive.bucket import Condition
-from impl.archive.face import Archived, Listed, Page
+from impl.archive.interface import Archived, Listed, Page
 from impl.archive.names import Child, children, is_left, is_wanted, may_have, place
-from impl.doors import Disk, Random
+from impl.environment import Disk, Random
 from impl.errors import (
     ArchiveChanged,
     ArchiveCorrupted,

@@ -1,1 +1,1 @@
-"""Erasure coding as arithmetic: codes, their backends, and the format of a shard. No I/O; see impl/node/striping."""
+"""Erasure coding as arithmetic: codes, their backends, and the format of a shard. No I/O; see impl/node/erasure."""

@@ -6,12 +6,12 @@ from typing import Annotated, Any
 
 import typer
 
-from impl.admin.audit_log import PAGE_MAX
 from impl.api.admin.endpoints import PREFIX
 from impl.cli.declaring import command, group
 from impl.cli.output import moment, print_json, table, warn
 from impl.cli.session import Session
 from impl.cli.values import parse_duration
+from impl.services.admin.audit_log import PAGE_MAX
 
 Kind = Annotated[str | None, typer.Option(metavar="change|denial|object", help="Only events of this kind.")]
 Search = Annotated[str | None, typer.Option(metavar="TEXT", help="Only events that contain this text.")]

@@ -12,8 +12,8 @@ from impl.cli.members import membership
 from impl.cli.nodes import Wait, wait_until
 from impl.cli.output import table
 from impl.cli.session import CommandError, Session
-from impl.node.moving.kinds import KINDS, Tallies
-from impl.node.moving.ledger import Durability, Entry
+from impl.node.membership.kinds import KINDS, Tallies
+from impl.node.membership.ledger import Durability, Entry
 
 app = group()
 

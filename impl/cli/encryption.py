@@ -1,4 +1,4 @@
-"""`amberio encryption`: the master keys of a cluster (docs/encryption.md)."""
+"""`amberio encryption`: the master keys of a cluster (docs/operate/encryption.md)."""
 
 import time
 from typing import Annotated, Any, Final

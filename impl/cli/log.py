@@ -15,7 +15,7 @@ from impl.cli.output import print_for_people, print_json, size, table
 from impl.cli.session import CommandError, Session
 from impl.config.file import load
 from impl.config.settings import Settings
-from impl.doors import RealClock, RealDisk, RealRandom
+from impl.environment import RealClock, RealDisk, RealRandom
 from impl.host.progress import progress
 from impl.logtier import opening, reseeding
 from impl.logtier.cold.reader import Cold

@@ -1,4 +1,4 @@
-"""`amberio members`: nodes come and go, and slots move (docs/membership.md)."""
+"""`amberio members`: nodes come and go, and slots move (docs/operate/membership.md)."""
 
 import math
 from typing import Annotated

@@ -7,12 +7,12 @@ from zipfile import ZIP_DEFLATED, ZipFile
 import msgspec
 import typer
 
-from impl.admin.node_backup import new_file
 from impl.cli.declaring import command, group
 from impl.cli.nodes import cluster_status
 from impl.cli.output import warn
 from impl.cli.session import Session, Unavailable
 from impl.host.progress import progress
+from impl.services.admin.node_backup import new_file
 
 app = group()
 

@@ -12,12 +12,12 @@ import msgspec
 import typer
 from rich.text import Text
 
-from impl.admin import verification
-from impl.admin.snapshot import PIECE_BYTES, Sizes, read_piece
 from impl.cli.declaring import command, group
 from impl.cli.output import state
 from impl.cli.session import Session
 from impl.host.progress import progress
+from impl.services.admin import verification
+from impl.services.admin.snapshot import PIECE_BYTES, Sizes, read_piece
 
 _EXIT_CODES: Final = {"accepted": 0, "refused": 1, "unchecked": 2}
 

@@ -13,7 +13,7 @@ from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
 from impl import metrics
-from impl.doors import Clock
+from impl.environment import Clock
 from impl.protocol.retention import QuorumTime, quorum_time
 
 READING_LIFE_S: Final = 10.0

@@ -2,14 +2,14 @@
 
 from collections.abc import Callable
 
+from impl.cluster.disk_generations import Lives
 from impl.cluster.epochs import Epochs
 from impl.cluster.handshake import NodeIdentity
 from impl.cluster.liveness import Liveness
-from impl.cluster.lives import Lives
 from impl.cluster.metrics import LinkCounters
 from impl.cluster.refusals import Refusals
 from impl.cluster.secret import Secret
-from impl.doors import Clock, Network, Random
+from impl.environment import Clock, Network, Random
 from impl.protocol.membership import Membership
 
 

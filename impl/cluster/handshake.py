@@ -34,7 +34,7 @@ DETAIL_MAX: Final = 4000
 NONCE_CHARS: Final = 32
 TEXT_MAX: Final = 400
 LIFE_MAX: Final = 2**32
-"""More than any node needs; beyond 2**43, incarnations would run out of numbers (impl/storage/lives.py)."""
+"""More than any node needs; beyond 2**43, incarnations would run out of numbers (impl/storage/disk_generations.py)."""
 
 Reason = Literal["version", "secret", "cluster", "name", "address", "settings", "life", "starting", "silence", "forged"]
 """Why a link is refused or ended; the label of amberio_link_refusals_total."""

@@ -14,7 +14,7 @@ import msgspec
 from impl.cluster import wire
 from impl.cluster.clocks import Clocks
 from impl.cluster.marks import Marks
-from impl.doors import Clock
+from impl.environment import Clock
 from impl.protocol.liveness import Health, Probe, View
 
 Status = Literal["healthy", "draining", "suspect", "down"]

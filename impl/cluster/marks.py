@@ -5,7 +5,7 @@ the first messages on a link. So even a node that was away knows more than an ol
 reported at once, ahead of all votes that rest on the same commit. Marks of other nodes are written to disk about once a
 second.
 
-A node asks the others whether its own disks are old copies before it does anything else (impl/node/life/birth.py). If
+A node asks the others whether its own disks are old copies before it does anything else (impl/node/startup/bootstrap.py). If
 none could answer then, it finds out here, and takes those disks out of service. So until enough other nodes have
 reported their marks it raises no mark, which would hide what they know, and claims no path.
 """
@@ -15,7 +15,7 @@ from contextlib import suppress
 from math import inf
 from typing import Final, Protocol
 
-from impl.doors import Clock
+from impl.environment import Clock
 from impl.errors import DiskFull
 from impl.protocol.marks import first_mark
 
@@ -25,7 +25,7 @@ after it, or by `keep`."""
 
 
 class Kept(Protocol):
-    """What a node's disks know of marks (impl/storage/face.py)."""
+    """What a node's disks know of marks (impl/storage/interface.py)."""
 
     @property
     def life(self) -> int: ...
@@ -39,7 +39,7 @@ class Kept(Protocol):
 
 
 class Marks:
-    """The marks that one node knows. It decides when those of its own disks rise (impl/storage/face.py).
+    """The marks that one node knows. It decides when those of its own disks rise (impl/storage/interface.py).
 
     `on_old_copies` is called with its own disks that turn out to be old copies. `on_risen` is called when the mark of
     one has risen: the others must learn of it before they get a vote that rests on the same commit. `are_enough`

@@ -6,7 +6,7 @@ import structlog
 
 from impl.cluster.handshake import LinkRefused
 from impl.cluster.metrics import LinkCounters
-from impl.doors import Clock
+from impl.environment import Clock
 
 AGAIN_S: Final = 60.0
 """How long the same reason for the same address is not logged again; nodes dial about once a second."""

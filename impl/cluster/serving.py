@@ -1,4 +1,4 @@
-"""The answering side of the links between nodes: handles each frame of an initialised node. How links open: door.py."""
+"""The answering side of the links between nodes: handles each frame of an initialised node. How links open: listener.py."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping, Sequence
@@ -8,9 +8,9 @@ from typing import Any, Final, Protocol
 import structlog
 
 from impl.cluster import wire
-from impl.cluster.door import Door, Upgraded
 from impl.cluster.endpoint import Endpoint
 from impl.cluster.link import Link
+from impl.cluster.listener import Door, Upgraded
 from impl.cluster.wire import Frame, Kind
 from impl.errors import AmberioError, DigestMismatch, as_ours
 from impl.model import AcceptedPage, Ballot, Rows
@@ -79,7 +79,7 @@ class PeerServer:
         self._tasks: dict[asyncio.Task[None], None] = {}
 
     def upgrade(self, request: Upgraded, transport: asyncio.Transport, leftover: bytes) -> None:
-        """Take the connection over; if the dialler is not a node of the cluster, refuse it and hang up (door.py)."""
+        """Take the connection over; if the dialler is not a node of the cluster, refuse it and hang up (listener.py)."""
         self._door.upgrade(request, transport, leftover)
 
     @property

@@ -66,9 +66,9 @@ class Kind(IntEnum):
     LACKING = 42  # Lacking
     RECALL = 43  # the path of a read lease; NOTED answers it
     EPOCH = 44  # Membership (epochs.py); no answer
-    CALL = 45  # see impl/node/moving/calls.py
+    CALL = 45  # see impl/node/membership/calls.py
     CALLED = 46  # its answer, and that of SHARDS
-    SHARDS = 50  # see impl/node/striping/calls.py
+    SHARDS = 50  # see impl/node/erasure/calls.py
 
 
 class Scan(msgspec.Struct, frozen=True, array_like=True):

@@ -1,8 +1,8 @@
-"""The settings that safety requires to be equal on all nodes (docs/cluster.md#agreed-settings). Pure.
+"""The settings that safety requires to be equal on all nodes (docs/tutorial/cluster.md#agreed-settings). Pure.
 
 Nodes that differ in one refuse each other's links (impl/cluster/handshake.py), and a node serves with new values only
-once the cluster has them (impl/node/life/settings_record.py).
-integration/test_agreed_settings.py gives the reason why each other setting may differ.
+once the cluster has them (impl/node/startup/settings_record.py).
+integration/cluster/test_agreed_settings.py gives the reason why each other setting may differ.
 """
 
 import hashlib

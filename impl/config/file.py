@@ -1,7 +1,7 @@
 """The configuration file: YAML to a frozen, typed model, checked as a whole before anything starts.
 
 `load` names every fault at once, each with its key, the value seen and what would be right. The keys are those
-of docs/configuration.md (`ci/reference/configuration.py`). `${NAME}` in a text is taken from the environment.
+of docs/reference/configuration.md (`ci/reference/configuration.py`). `${NAME}` in a text is taken from the environment.
 """
 
 import re
@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Final
 
 from impl.access.settings import read_access, read_monitoring, read_native
-from impl.admin.settings import read_audit
 from impl.archive.settings import read_archive, read_scan
 from impl.cluster.registry.settings import read_registry
 from impl.config.extras import read_grpc, read_opentelemetry
@@ -41,6 +40,7 @@ from impl.host.private_files import exposed_mode
 from impl.keys.settings import read_encryption
 from impl.logtier.settings import read_log
 from impl.model import INLINE_BODY_BYTES_MAX, TOTAL_SLOTS
+from impl.services.admin.settings import read_audit
 
 LAME_DUCK_S: Final = 7.0
 """Of a node that others can stand in for: more than HAProxy's three failed checks, 2 s apart; less than the 10 s after

@@ -37,7 +37,7 @@ class Target:
 
 
 class RuleSettings(msgspec.Struct, frozen=True):
-    """`docs/configuration.md` explains each field. All nodes must have the same."""
+    """`docs/reference/configuration.md` explains each field. All nodes must have the same."""
 
     lifecycle_every_s: float = 3600.0
     lifecycle_day_s: float = 86_400.0

@@ -7,7 +7,6 @@ from typing import Final
 import msgspec
 
 from impl.access.settings import AccessSettings, MonitoringSettings, NativeSettings
-from impl.admin.settings import AuditSettings
 from impl.api.http.limits import HttpLimits
 from impl.archive.settings import ArchiveSettings, ScanSettings
 from impl.bodies.settings import BodySettings
@@ -19,6 +18,7 @@ from impl.errors import ConfigError
 from impl.keys.settings import EncryptionSettings
 from impl.logtier.settings import LogSettings
 from impl.model import TOTAL_SLOTS
+from impl.services.admin.settings import AuditSettings
 
 
 class Address(msgspec.Struct, frozen=True):
@@ -54,7 +54,7 @@ class NodeSettings(msgspec.Struct, frozen=True):
     At `tls_bind_addr`, if there is one, it serves clients by TLS. At `peer_bind_addr`, if there is one, it serves other
     nodes and operators, and at `bind_addr` clients only; others reach it at `peer_advertise_addr`.
     `rack` is its failure domain; a slot has at most one replica in a rack while there are racks left.
-    It `is_added` if the cluster was initialised without it (docs/membership.md).
+    It `is_added` if the cluster was initialised without it (docs/operate/membership.md).
     """
 
     node_id: str
@@ -91,7 +91,7 @@ class Limits(HttpLimits, frozen=True):
     it then waits for requests to finish (impl/server/stopping.py). `request_s` is how long a write or read may wait for
     its quorum, or for memory; `cache_bytes` bounds the registers kept in memory, `uploads_bytes_max` and
     `downloads_bytes_max` bodies above 64 KiB while they are on their way. Without `read_leases`, each request reads its
-    bucket, identity and upload from a quorum (impl/node/request/read_leases.py). `documents_bytes_max` bounds what
+    bucket, identity and upload from a quorum (impl/node/coordinator/read_leases.py). `documents_bytes_max` bounds what
     requests hold whole (impl/request_scope.py). The limits of workers are those of impl/workers/pool.py; `worker_s` is
     below the 60 s that SDKs wait for a response.
     """

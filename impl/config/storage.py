@@ -1,4 +1,4 @@
-"""The section `storage`, and the flat keys that other servers have for it (docs/engines.md)."""
+"""The section `storage`, and the flat keys that other servers have for it (docs/internals/engines.md)."""
 
 from collections.abc import Sequence
 from pathlib import Path

@@ -6,7 +6,7 @@ import resource
 from pathlib import Path
 from typing import Final
 
-from impl.doors import Clock
+from impl.environment import Clock
 
 EVERY_S: Final = 5.0
 EVERY_MOST_S: Final = 60.0

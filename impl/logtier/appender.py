@@ -5,7 +5,7 @@ from collections import deque
 from typing import Final
 
 from impl.errors import AmberioError, LogUnavailable, OutcomeUnknown, Overloaded
-from impl.logtier.log.face import Log, Proposal
+from impl.logtier.log.interface import Log, Proposal
 
 BATCH_BYTES: Final = 4 * 1024 * 1024
 BATCH_MAX: Final = 1000

@@ -13,10 +13,10 @@ from typing import Final, TypeVar
 import msgspec
 import structlog
 
-from impl.doors import Clock
+from impl.environment import Clock
 from impl.errors import LogGap, LogUnavailable, NotReady, OutcomeUnknown
 from impl.logtier.cold.reader import Cold
-from impl.logtier.log.face import Fetched, Log, Marks
+from impl.logtier.log.interface import Fetched, Log, Marks
 from impl.logtier.meter import Meter
 from impl.logtier.trace import Trace
 from impl.storage.log.engine import Engine, Row, State, erase

@@ -6,10 +6,10 @@ from typing import Final
 
 from impl.archive.opening import open_archive
 from impl.config.settings import Settings
-from impl.doors import RealClock, RealDisk, RealRandom
+from impl.environment import RealClock, RealDisk, RealRandom
 from impl.errors import ConfigError
-from impl.logtier.log.face import Log
 from impl.logtier.log.file import FileLog
+from impl.logtier.log.interface import Log
 from impl.logtier.log.remote import RemoteLog
 from impl.logtier.service import LogService
 from impl.logtier.tier import Surroundings

@@ -9,7 +9,7 @@ from impl.errors import LogGap
 from impl.logtier.cold.manifest import Manifest
 from impl.logtier.cold.reader import Cold
 from impl.logtier.cold.writer import Writer
-from impl.logtier.log.face import Log
+from impl.logtier.log.interface import Log
 from impl.logtier.trace import Trace
 from impl.storage.log.engine import Row
 

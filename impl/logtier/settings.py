@@ -27,7 +27,7 @@ class WalSettings(msgspec.Struct, frozen=True):
 
 
 class LogSettings(msgspec.Struct, frozen=True):
-    """docs/configuration.md has the meaning of each field."""
+    """docs/reference/configuration.md has the meaning of each field."""
 
     backend: str = "none"
     buckets: tuple[str, ...] = ()
@@ -66,7 +66,7 @@ class LogSettings(msgspec.Struct, frozen=True):
         """Why a cluster of so many nodes cannot use this log; None if it can."""
         if self.backend != "file" or members <= 1:
             return None
-        return f"log.backend is file, which {members} nodes cannot share; first change it to server (docs/log-tier.md)"
+        return f"log.backend is file, which {members} nodes cannot share; first change it to server (docs/operate/log-tier.md)"
 
     def decides(self, path: str) -> bool:
         """Does the log decide this path? It has a bucket's objects, its own register, and its uploads."""

@@ -11,8 +11,8 @@ from weakref import WeakValueDictionary
 
 import msgspec
 
-from impl.archive.face import Archive
-from impl.doors import Clock, Random
+from impl.archive.interface import Archive
+from impl.environment import Clock, Random
 from impl.errors import HistoryExpired, InvalidArgument, NotReady, Overloaded
 from impl.logtier import heads
 from impl.logtier.appender import Appender
@@ -20,7 +20,7 @@ from impl.logtier.applier import Applier, Entry, Hot
 from impl.logtier.cold.compaction import newest
 from impl.logtier.cold.reader import CACHE_BYTES, Cold
 from impl.logtier.cold.runs import size_of
-from impl.logtier.log.face import BLIND, CONFLICT, FULL, STRIPES, Log, Proposal
+from impl.logtier.log.interface import BLIND, CONFLICT, FULL, STRIPES, Log, Proposal
 from impl.logtier.meter import Meter
 from impl.logtier.settings import LogSettings
 from impl.logtier.trace import Trace

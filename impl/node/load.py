@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from impl.doors import Clock
+from impl.environment import Clock
 
 WINDOW_S: Final = 0.25
 """The shortest time over which the load is averaged."""

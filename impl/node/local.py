@@ -5,7 +5,7 @@ from typing import Final
 
 from impl.errors import NeverWritten
 from impl.model import Head, Register
-from impl.storage.face import ReplicaState
+from impl.storage.interface import ReplicaState
 from impl.storage.parts import PartStore
 from impl.storage.slotlets import Slotlet
 

@@ -11,10 +11,10 @@ from impl.errors import HistoryExpired, InvalidArgument, NeverWritten
 from impl.logtier.settings import names_a_bucket
 from impl.logtier.viewpoint import VIEWPOINT, Viewpoint
 from impl.model import BUCKETS_START, INLINE_BODY_BYTES_MAX, LOGS_START, Head, Stored
+from impl.node.coordinator import locks
+from impl.node.coordinator.lister import PAGE_BYTES_MAX, Listing, Objects, listed_bytes, summarised
+from impl.node.coordinator.uploads import BodySource
 from impl.node.node import LIST_LIMIT_MAX, Node, Written
-from impl.node.request import locks
-from impl.node.request.lister import PAGE_BYTES_MAX, Listing, Objects, listed_bytes, summarised
-from impl.node.request.uploads import BodySource
 from impl.protocol.change import Change, Condition, resolved
 
 if TYPE_CHECKING:

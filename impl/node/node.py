@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 
 from impl.client import ARRIVAL
-from impl.doors import Clock, Random
+from impl.environment import Clock, Random
 from impl.errors import BadBytes, InvalidArgument, NeverWritten, NotReady, Overloaded
 from impl.model import (
     INLINE_BODY_BYTES_MAX,
@@ -21,14 +21,14 @@ from impl.model import (
     present,
     replicated,
 )
-from impl.node.archiving.tiering import Lag, Tiering
+from impl.node.cache.tiering import Lag, Tiering
+from impl.node.coordinator import locks
+from impl.node.coordinator.coordinator import Coordinator
+from impl.node.coordinator.lister import Lister, Listing, Objects
+from impl.node.coordinator.read_leases import ReadLeases
+from impl.node.coordinator.reader import Reader
+from impl.node.coordinator.uploads import BodySource, Uploads, inline, unless_replaced
 from impl.node.load import Load
-from impl.node.request import locks
-from impl.node.request.coordinator import Coordinator
-from impl.node.request.lister import Lister, Listing, Objects
-from impl.node.request.read_leases import ReadLeases
-from impl.node.request.reader import Reader
-from impl.node.request.uploads import BodySource, Uploads, inline, unless_replaced
 from impl.node.status import Member, Status
 from impl.node.topology import Topology
 from impl.protocol import events

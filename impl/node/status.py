@@ -9,10 +9,10 @@ from impl.cluster.liveness import Liveness
 from impl.cluster.peers import Peers
 from impl.config.settings import Settings
 from impl.model import DiskStatus
-from impl.node.moving.addresses import described
+from impl.node.membership.addresses import described
 from impl.node.quorums import Quorums
 from impl.protocol.retention import QuorumTime
-from impl.storage.face import Health
+from impl.storage.interface import Health
 from impl.storage.reserve import Room
 
 

@@ -1,8 +1,8 @@
-"""Which parts are garbage, as no head refers to them (impl/node/upkeep/garbage_collector.py). Pure.
+"""Which parts are garbage, as no head refers to them (impl/node/maintenance/garbage_collector.py). Pure.
 
 A node keeps the parts that heads in its own registers refer to, including older versions, and those of any upload that
 is neither completed nor aborted. It need not know what others have accepted: nobody relies on this node's copy of a
-part unless this node has accepted a head that refers to it (impl/node/replica/naming.py).
+part unless this node has accepted a head that refers to it (impl/node/replica/part_pinning.py).
 """
 
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,6 +1,6 @@
 """The coordinator's decisions in one attempt: counting replies, choosing what to propose, keeping the fast path. Pure.
 
-`impl/node/request/coordinator.py` sends and waits. Spec: Prepare, Propose, Claim, Acknowledge, Read of
+`impl/node/coordinator/coordinator.py` sends and waits. Spec: Prepare, Propose, Claim, Acknowledge, Read of
 spec/tla/Register.tla.
 """
 

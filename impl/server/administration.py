@@ -6,7 +6,6 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
 from impl.access.iam.directory import Directory
-from impl.admin.audit_log import AuditLog
 from impl.api.admin.api import DescriptionAdmin, admin_routes
 from impl.api.admin.audit import AuditAdmin
 from impl.api.admin.cluster import ClusterAdmin
@@ -23,10 +22,11 @@ from impl.background import BackgroundTask, every
 from impl.cluster.secret import Secret
 from impl.config.settings import Address, Settings
 from impl.config.tls import peer_context
-from impl.doors import RealClock, RealRandom
-from impl.node.life.running import Running
-from impl.node.moving.addresses import addresses
+from impl.environment import RealClock, RealRandom
+from impl.node.membership.addresses import addresses
+from impl.node.startup.running import Running
 from impl.server.process import NodeProcess
+from impl.services.admin.audit_log import AuditLog
 
 AUDIT_EVERY_S: Final = 1.0
 """How often the audit events are written that no answer waits for."""

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from impl.config.settings import NodeSettings, Settings
-from impl.doors import RealDisk
+from impl.environment import RealDisk
 from impl.errors import ConfigError
 from impl.storage.layout import NEEDS_ARCHIVE
 

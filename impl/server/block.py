@@ -7,14 +7,14 @@ from collections.abc import Awaitable, Callable
 
 from impl.api.block.service import VolumeService
 from impl.api.block.serving import MEMORY_WAIT_S, Connection, Port
-from impl.api.node_face import ObjectNode
 from impl.config.file import WILDCARDS
 from impl.config.settings import Address, Settings
 from impl.config.tls import peer_context
-from impl.doors import RealClock, RealDisk, RealRandom
+from impl.environment import RealClock, RealDisk, RealRandom
 from impl.errors import ConfigError
+from impl.node.interface import ObjectNode
 from impl.request_scope import DocumentBudget
-from impl.volumes.log.trace import Trace
+from impl.services.volumes.log.trace import Trace
 
 
 class BlockServer:

@@ -14,7 +14,7 @@ from impl.cli import COMMANDS
 from impl.config.tls import PeerTlsSettings
 from impl.errors import AmberioError
 from impl.host.private_files import PRIVATE_UMASK
-from impl.node.life.opening import accept_copies, accept_settings, initialise
+from impl.node.startup.opening import accept_copies, accept_settings, initialise
 from impl.server.main import run, serve
 from impl.server.process import version
 from impl.server.program import PROGRAM, complain
@@ -33,7 +33,7 @@ EXIT_CODES: Final = {
     "drain": ("done", "requests are still under way after --wait: wait longer", "cannot do as asked"),
     "undrain": ("done", "", "cannot do as asked"),
 }
-"""What 0, 1 and 2 mean, for each command; "" if it never ends so. Also for `docs/errors.md`."""
+"""What 0, 1 and 2 mean, for each command; "" if it never ends so. Also for `docs/reference/errors.md`."""
 
 ABOUT: Final = """Run one node of an Amberio cluster, or administer a running cluster.
 
@@ -148,7 +148,8 @@ def start(
         bool, typer.Option("--init", help="Register the cluster's configuration, declare the disks new, and exit.")
     ] = False,
     restored: Annotated[
-        bool, typer.Option("--restored", help="Declare that ALL nodes were restored, and exit (docs/backup.md).")
+        bool,
+        typer.Option("--restored", help="Declare that ALL nodes were restored, and exit (docs/operate/backup.md)."),
     ] = False,
     accepts_settings: Annotated[
         bool,

@@ -11,7 +11,7 @@ from impl.api.membership import DRAIN, DrainAnswer, DrainRequest
 from impl.cluster.secret import Secret
 from impl.config.file import load
 from impl.config.tls import peer_context
-from impl.doors import RealClock
+from impl.environment import RealClock
 from impl.errors import ConfigError
 from impl.host.progress import progress
 from impl.server.asking import ask

@@ -13,7 +13,7 @@ from impl.api.http.routes import Route
 from impl.api.s3.api import PATTERN
 from impl.config.extras import importing
 from impl.config.settings import Settings
-from impl.doors import RealClock
+from impl.environment import RealClock
 
 if TYPE_CHECKING:
     from impl.api.grpc.server import GrpcServer

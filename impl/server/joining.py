@@ -13,7 +13,7 @@ import msgspec
 from impl.cluster.secret import Secret
 from impl.config.file import settings_of
 from impl.config.settings import Address, Settings
-from impl.doors import RealClock
+from impl.environment import RealClock
 from impl.errors import ConfigError, PeerError
 from impl.host.private_files import exposed_mode
 from impl.server.asking import ask
@@ -26,7 +26,7 @@ AGAIN_S: Final = 0.5
 
 
 class SeedRegistry:
-    """The cluster's record, as fetched from one of its nodes; it was created long ago. See `registry/face.py`."""
+    """The cluster's record, as fetched from one of its nodes; it was created long ago. See `impl/cluster/registry/interface.py`."""
 
     def __init__(self, name: str, record: bytes) -> None:
         self.name = name

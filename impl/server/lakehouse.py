@@ -10,15 +10,15 @@ from impl.access.auth import Verifier
 from impl.api.admin.sharing import SharingAdmin
 from impl.api.http.exchange import METHODS, Answer, Handler, Operation, Request
 from impl.api.http.routes import Route
-from impl.api.iceberg import upkeep
-from impl.api.iceberg.catalog.files import Objects
-from impl.api.iceberg.catalog.warehouse import Catalog
+from impl.api.iceberg import maintenance
 from impl.api.iceberg.errors import NotInstalled, error_answer
 from impl.api.sharing.registry import Registry
 from impl.background import BackgroundTask, every
 from impl.config.settings import Settings
 from impl.errors import NoSuchRoute
 from impl.request_scope import DocumentBudget
+from impl.services.catalog.files import Objects
+from impl.services.catalog.warehouse import Catalog
 from impl.workers.pool import Workers
 
 
@@ -34,8 +34,8 @@ class Lakehouse:
         self._catalog = catalog
         self._registry = Registry(catalog)
         self.admin = SharingAdmin(self._registry)
-        rest = every(catalog.clock, upkeep.EVERY_S)
-        maintenance = BackgroundTask("tables", partial(upkeep.look, catalog, documents), rest, rests_first=True)
+        rest = every(catalog.clock, maintenance.EVERY_S)
+        maintenance = BackgroundTask("tables", partial(maintenance.look, catalog, documents), rest, rests_first=True)
         self.tasks = (maintenance,) if settings.catalog.enabled else ()
         self.routes = (
             _route("iceberg", "iceberg_other", self._iceberg if settings.catalog.enabled else partial(_off, "catalog")),

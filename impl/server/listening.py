@@ -14,8 +14,8 @@ from impl.cluster.handshake import TARGET
 from impl.cluster.secret import Secret
 from impl.config.settings import NodeSettings
 from impl.config.tls import Certificate
-from impl.doors import RealClock, RealRandom
-from impl.node.life.running import Running
+from impl.environment import RealClock, RealRandom
+from impl.node.startup.running import Running
 from impl.server import peer_listener
 from impl.server.reloading import Reloads
 from impl.server.services import Services, all_routes, health_of

@@ -13,7 +13,7 @@ import msgspec
 import urllib3
 
 from impl.config.settings import Address, Replication, Settings
-from impl.doors import RealClock
+from impl.environment import RealClock
 from impl.host.progress import progress
 from impl.server.program import complain
 from impl.server.stopping import StopSignals

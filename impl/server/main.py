@@ -24,13 +24,13 @@ from impl.api.http.listener import Listener
 from impl.background import BackgroundTask, every
 from impl.config.settings import Limits, NodeSettings, Settings
 from impl.config.tls import Certificate
-from impl.doors import Clock, RealClock
+from impl.environment import Clock, RealClock
 from impl.errors import AmberioError, ConfigError, InternalError
 from impl.host.freed_memory import FreedMemory
-from impl.node.archiving.importer import no_bucket
-from impl.node.life.opening import Doors
-from impl.node.life.running import Running
-from impl.node.life.start import start_node
+from impl.node.cache.importer import no_bucket
+from impl.node.startup.opening import Doors
+from impl.node.startup.running import Running
+from impl.node.startup.start import start_node
 from impl.server import archive_marker, peer_listener
 from impl.server import logging as logs
 from impl.server.listening import open_further_ports, open_ports

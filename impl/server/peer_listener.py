@@ -20,7 +20,7 @@ from impl.api.native import HEALTH
 from impl.cluster.handshake import TARGET
 from impl.config.settings import NodeSettings, Settings
 from impl.config.tls import peer_context
-from impl.doors import RealClock, RealNetwork
+from impl.environment import RealClock, RealNetwork
 from impl.request_scope import DocumentBudget
 
 MONITORING: Final = (HEALTH, LIVE, READY, METRICS)

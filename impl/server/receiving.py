@@ -1,4 +1,4 @@
-"""The HTTP server of an uninitialised node, which does not know yet which life it is in (impl/node/life/birth.py)."""
+"""The HTTP server of an uninitialised node, which does not know yet which life it is in (impl/node/startup/bootstrap.py)."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -14,8 +14,8 @@ from impl.api.nodes_only import NodesOnly
 from impl.api.uninitialised import nothing_but
 from impl.cluster.secret import Secret
 from impl.config.settings import NodeSettings, Settings
-from impl.doors import RealClock, RealRandom
-from impl.node.life.birth import Uninitialised
+from impl.environment import RealClock, RealRandom
+from impl.node.startup.bootstrap import Uninitialised
 from impl.server.peer_listener import edge_for_nodes, listen_for_nodes
 from impl.server.sharing import Shared
 

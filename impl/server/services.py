@@ -17,13 +17,10 @@ from impl.api.admin.lifecycle import LifecycleAdmin
 from impl.api.admin.log import LogAdmin
 from impl.api.admin.volumes import VolumesAdmin
 from impl.api.archive import ArchiveApi
-from impl.api.encryption.rotation import Rotation
-from impl.api.encryption.service import Encryption
 from impl.api.guard import Guard
 from impl.api.health import HealthApi, checks_of
 from impl.api.http.routes import Route
 from impl.api.iam.api import IamApi
-from impl.api.iceberg.catalog.files import Objects
 from impl.api.metrics import ProcessMetrics, metrics_route
 from impl.api.native import NativeApi
 from impl.api.ownership import OwnershipApi
@@ -32,21 +29,24 @@ from impl.api.s3.api import S3Api
 from impl.api.writers import Writers
 from impl.background import BackgroundTask, every
 from impl.config.settings import Settings
-from impl.doors import RealClock, RealRandom
+from impl.environment import RealClock, RealRandom
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import MasterKeys, configured
 from impl.keys.vault import Vault
-from impl.node.life.running import Running
 from impl.node.logged import LoggedNode
+from impl.node.startup.running import Running
 from impl.request_scope import DocumentBudget
 from impl.server.administration import Administration
 from impl.server.block import BlockServer
-from impl.server.courier import RealCourier
+from impl.server.delivery_client import RealCourier
 from impl.server.extras import Extras
 from impl.server.lakehouse import Lakehouse
 from impl.server.process import NodeProcess
 from impl.server.reloading import Reloads
 from impl.server.upload_metrics import UploadMetrics
+from impl.services.catalog.files import Objects
+from impl.services.encryption.rotation import Rotation
+from impl.services.encryption.service import Encryption
 from impl.workers.pool import WorkerPool
 
 
@@ -67,7 +67,7 @@ def all_routes(
     """All routes of the node. Client routes are guarded, or, like S3, check access themselves; nodes authenticate each
     other.
 
-    `integration/test_strangers.py` requests each of them without the right to.
+    `integration/access/test_strangers.py` requests each of them without the right to.
     """
     ownership = OwnershipApi(node.node, apis.guard.verifier, RealClock())
     for_clients = (*apis.native.routes(), *ownership.routes(), metrics_route(collectors))

@@ -14,10 +14,10 @@ from impl import metrics
 from impl.api.s3.object.multipart import UploadMeter
 from impl.api.walking import is_ours
 from impl.background import BackgroundTask
-from impl.doors import Clock
+from impl.environment import Clock
 from impl.errors import AmberioError
 from impl.model import UPLOADS_START
-from impl.node.life.running import Running
+from impl.node.startup.running import Running
 
 COUNT_EVERY_S: Final = 5.0
 RESTS_PER_COUNT: Final = 100

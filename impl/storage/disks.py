@@ -32,9 +32,9 @@ from impl.errors import AmberioError
 from impl.model import AcceptedPage, Ballot, Head, Register, Rows, SetAside, Unshipped, slot_of
 from impl.protocol import events
 from impl.protocol.placement import deal
-from impl.storage.face import Rising, Store
+from impl.storage.disk_generations import next_incarnation
+from impl.storage.interface import Rising, Store
 from impl.storage.listing import SCAN_BYTES_MAX, merged
-from impl.storage.lives import next_incarnation
 from impl.storage.membership import Configured, Membership, judge, renewed
 from impl.storage.metrics import StoreMetrics
 from impl.storage.packed import unpacked

@@ -1,4 +1,4 @@
-"""What an engine is: the part of a disk's store that keeps bytes, and knows no rules (docs/engines.md).
+"""What an engine is: the part of a disk's store that keeps bytes, and knows no rules (docs/internals/engines.md).
 
 Group commit, the cache, the numbering of events, floors, lives and marks are above this interface, once for all
 engines. They hand an engine each transaction as a `Batch` of plain values.

@@ -1,4 +1,4 @@
-"""The engines to choose from with `storage.engine`, and how each is opened on a data directory (docs/engines.md).
+"""The engines to choose from with `storage.engine`, and how each is opened on a data directory (docs/internals/engines.md).
 
 A new engine adds a row to `ENGINES`, and its name to `impl/config/storage.py`.
 """
@@ -10,7 +10,7 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
-from impl.doors import Disk
+from impl.environment import Disk
 from impl.errors import ConfigError
 from impl.storage.engine import Engine
 from impl.storage.files import Files
@@ -63,7 +63,7 @@ def open_engine(name: str, directory: Path, opening: Opening) -> Engine:
         if other != name and kind.is_durable and _exists(directory / kind.place, opening.disk):
             raise ConfigError(
                 f"{directory}: holds data of the engine {other}, but storage.engine is {name}; set it back, or empty "
-                "the directory, and the node takes over what the others have (docs/engines.md)"
+                "the directory, and the node takes over what the others have (docs/internals/engines.md)"
             )
     return ENGINES[name].open(directory / ENGINES[name].place, opening)
 

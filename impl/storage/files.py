@@ -1,4 +1,4 @@
-"""The engine `files`: each record is a plain file, named by its key (docs/engines.md).
+"""The engine `files`: each record is a plain file, named by its key (docs/internals/engines.md).
 
     files/records/<key>.rec    a record, as of the last checkpoint (keyvalue/records.py)
     files/journal/<number>     the changes of one commit since
@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import unquote
 
-from impl.doors import Disk
+from impl.environment import Disk
 from impl.errors import ConfigError, Damaged, DiskFull, InternalError
 from impl.storage.keyvalue.backend import Changes
 from impl.storage.keyvalue.records import BadRecord, pack, unpack

@@ -1,17 +1,17 @@
 """The layout of a data directory, and the lock that keeps it to one process. Each disk of a node has one.
 
 cluster.json      the cluster's configuration (impl/cluster/registry)
-settings.json     the agreed settings that the cluster has confirmed (impl/node/life/settings_record.py)
+settings.json     the agreed settings that the cluster has confirmed (impl/node/startup/settings_record.py)
 lock              held while a process uses the directory
 registers.db      every register of this node (registers.py), with its -wal and -shm; its format is the directory's
 registers.db.format-<n>.backup    a copy from before a migration (migrate.py)
-registers.db.damaged              set aside, as nobody can know what is missing (impl/node/life/opening.py)
+registers.db.damaged              set aside, as nobody can know what is missing (impl/node/startup/opening.py)
 registers.db.rotten               in a cluster of one node, a copy from before rotten pages were left out (mending.py)
 files/            in place of registers.db, with the engine `files` (files.py); set aside in the same way
 incarnation       all that the engine `memory` keeps here (memory.py)
 slots/<slot>/parts/<digest>       the parts of bodies (parts.py)
 slots/<slot>/shards/<name>        the shards of stripes (shards.py)
-striping          says that this node has had stripes, so it looks after them even without a rule (impl/node/striping)
+striping          says that this node has had stripes, so it looks after them even without a rule (impl/node/erasure)
 needs-archive     says that some bodies may be in the archive only (impl/server/archive_marker.py)
 rotten/<digest>   parts that no longer matched their digest, kept for diagnosis
 """
@@ -23,7 +23,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, Protocol
 
-from impl.doors import make_directory_durably
+from impl.environment import make_directory_durably
 from impl.errors import ConfigError
 from impl.host.private_files import close_to_everybody
 

@@ -7,7 +7,7 @@ accepted since.
 
 The mark rises in the transaction of a commit, and is reported before any vote that rests on that commit. So a crash
 never makes a disk look old, and the vote's receiver knows the mark. On an empty disk it begins above those of all
-earlier lives (lives.py). A disk is named by its node and its number there: `n2/1`.
+earlier lives (disk_generations.py). A disk is named by its node and its number there: `n2/1`.
 """
 
 from collections.abc import Mapping

@@ -9,7 +9,7 @@ The list is first written to all disks (*named*), and then each disk records tha
 not vote before that. So an empty disk beside a settled one was replaced, and an empty disk beside one that is only
 named belongs to a first start that crashed. `Disk.life` counts how often a number was given to an empty disk: a disk
 with a lower count was removed for good. A replacement disk gets its number in the transaction in which its node begins
-a new life with it (lives.py). Until then it is empty, however often the node tries to start.
+a new life with it (disk_generations.py). Until then it is empty, however often the node tries to start.
 
 `judge` is the rule, and pure; `opened.py` reads and writes what a disk records.
 """

@@ -1,6 +1,6 @@
-"""The engine `memory`: registers and bodies live as long as the process, within a budget (docs/engines.md).
+"""The engine `memory`: registers and bodies live as long as the process, within a budget (docs/internals/engines.md).
 
-Each start finds an empty disk, so the node is one that has lost its disk (impl/node/life/birth.py): it does not vote
+Each start finds an empty disk, so the node is one that has lost its disk (impl/node/startup/bootstrap.py): it does not vote
 until it has caught up. Only the number of its last start is kept in the data directory, so that no two share one.
 """
 
@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from impl.doors import Disk
+from impl.environment import Disk
 from impl.errors import ConfigError, DiskFull
 from impl.storage.engine import Batch
 from impl.storage.keyvalue.backend import Changes

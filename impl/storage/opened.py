@@ -10,7 +10,8 @@ import structlog
 
 from impl.errors import AmberioError, Damaged, DiskFailed, InternalError
 from impl.protocol.marks import first_mark
-from impl.storage import lives, marks
+from impl.storage import disk_generations as lives
+from impl.storage import marks
 from impl.storage.engine import Batch, Engine, RottenPages, Waiting, unless_rotten
 from impl.storage.layout import replacement
 from impl.storage.membership import Claim, Disk

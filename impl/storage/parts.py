@@ -20,7 +20,7 @@ from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
 from impl import metrics
-from impl.doors import Disk
+from impl.environment import Disk
 from impl.errors import AmberioError, BadBytes, DigestMismatch, DiskFull, InternalError, NeverWritten
 from impl.storage.blocks import BlockChecksums, covering
 from impl.storage.layout import PartPlaces

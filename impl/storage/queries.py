@@ -14,7 +14,7 @@ import msgspec
 
 from impl.errors import AmberioError, NotReady
 from impl.model import AcceptedPage, Ballot, Head, Rows, SetAside, Unshipped, present
-from impl.storage import lives, walks
+from impl.storage import disk_generations, walks
 from impl.storage.engine import Batch, FilesRemoved, RottenPages, RottenRow, RottenRows, Scan, View, as_error
 from impl.storage.listing import SCAN_BYTES_MAX
 from impl.storage.opened import OpenedDisk
@@ -137,7 +137,7 @@ class Queries(OpenedDisk):
         await self._ask_writer(lambda _: Batch(numbers={key: value}))
 
     async def learn(self, node: str, life: int) -> None:
-        await self._ask_writer(lambda state: lives.learn(state, node, life))
+        await self._ask_writer(lambda state: disk_generations.learn(state, node, life))
         self.lives = {**self.lives, node: max(life, self.lives.get(node, 0))}
 
     async def slotlets(self, slot: int, prefix_len: int) -> list[Slotlet]:

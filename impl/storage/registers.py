@@ -26,8 +26,8 @@ from impl.storage.cache import Cache
 from impl.storage.commits import GroupCommits
 from impl.storage.digests import SlotDigests
 from impl.storage.engine import Engine, RottenPages, RottenRow, RottenRows
-from impl.storage.face import Rising
 from impl.storage.floors import raised_floor
+from impl.storage.interface import Rising
 from impl.storage.metrics import StoreMetrics
 from impl.storage.queries import Queries
 from impl.storage.steps import Committed, Decide, Done, Found, Job, Recover, answer, encode_event, into

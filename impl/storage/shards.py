@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from impl.bodies import shard
-from impl.doors import Disk
+from impl.environment import Disk
 from impl.errors import BadBytes
 from impl.storage.layout import STRIPING, PartPlaces
 from impl.storage.parts import PartStore
@@ -40,7 +40,7 @@ class ShardStore(PartStore):
                 self.is_used = True
 
     async def delete(self, slot: int, name: str) -> bool:
-        """Delete a file; False if it is not there. The caller knows that nobody uses it (impl/node/striping)."""
+        """Delete a file; False if it is not there. The caller knows that nobody uses it (impl/node/erasure)."""
 
         def at_once(_: object, remove: Callable[[], None]) -> bool:
             remove()

@@ -13,7 +13,7 @@ from impl.errors import AmberioError, NotReady, RegisterLost
 from impl.model import Register, slot_of
 from impl.protocol import events
 from impl.protocol.acceptor import Step
-from impl.storage import lives
+from impl.storage import disk_generations
 from impl.storage.digests import counted
 from impl.storage.engine import Batch, DiskState, Engine, RottenPages, as_error, unless_rotten
 from impl.storage.floors import raised_floors
@@ -102,7 +102,7 @@ class RegisterStore(Acceptors):
 
         def change(state: DiskState) -> Batch:
             numbered[:] = [(self._writer.last_event + 1, encode_event(back))] if self._tracer.enabled else []
-            return lives.catch_up(state, floors, numbered)
+            return disk_generations.catch_up(state, floors, numbered)
 
         self._tracer.flush()
         await self._ask_writer(change)

@@ -1,6 +1,6 @@
 """How a test shows that a metric family moves.
 
-`integration/test_metrics.py` fails for each family that no test passes to `assert_moved` as `metrics.NAME`.
+`integration/admin/test_metrics.py` fails for each family that no test passes to `assert_moved` as `metrics.NAME`.
 """
 
 from collections.abc import Iterable

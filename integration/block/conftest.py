@@ -5,8 +5,8 @@ from collections.abc import Iterator
 import pytest
 
 from integration.block.nodes import BlockNodes
-from integration.cluster import running
-from integration.packages import need
+from integration.support.cluster import running
+from integration.support.packages import need
 
 
 @pytest.fixture(scope="module")

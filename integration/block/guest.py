@@ -10,7 +10,7 @@ from functools import cache
 from pathlib import Path
 
 from integration.block.nodes import run
-from integration.packages import need, unpacked
+from integration.support.packages import need, unpacked
 
 HOST = "10.0.2.2"
 """Where the guest finds this machine's 127.0.0.1."""

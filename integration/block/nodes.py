@@ -10,9 +10,9 @@ from typing import Any
 
 from impl.api.block.iscsi.target import PREFIX
 from impl.config.volumes import PROTOCOLS
-from integration.amberio_command import Ended, amberio
-from integration.closed_nodes import ClosedNodes
-from tracegen.backend.spawning import free_ports
+from integration.support.amberio_command import Ended, amberio
+from integration.support.closed_nodes import ClosedNodes
+from tracegen.backends.spawning import free_ports
 
 MIB = 1024 * 1024
 

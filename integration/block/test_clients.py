@@ -9,7 +9,7 @@ import pytest
 from impl import metrics
 from impl.tests.moved import assert_moved
 from integration.block.nodes import MIB, BlockNodes, assert_identical, qemu_io, run
-from integration.packages import need, unpacked
+from integration.support.packages import need, unpacked
 
 pytestmark = pytest.mark.clients
 

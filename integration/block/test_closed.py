@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from integration.access.test_peer_port import of_an_authority
 from integration.block.nodes import BlockNodes, run
-from integration.cluster import running
-from integration.packages import need
-from integration.test_peer_port import of_an_authority
+from integration.support.cluster import running
+from integration.support.packages import need
 
 pytestmark = pytest.mark.clients
 
@@ -28,7 +28,7 @@ SKIPPED = re.compile(
     r"(EXTENDEDCOPY|RECEIVE_?COPY_?RESULTS?|WRITEATOMIC16|READDEFECTDATA1[02]) is not implemented|--allow-sanitize"
     r"|not removable|not write-protected|LBPPB < 2|does not support 0-blocks"
 )
-"""Every reason for which iscsi-test-cu skips something; docs/volumes.md explains them."""
+"""Every reason for which iscsi-test-cu skips something; docs/operate/volumes.md explains them."""
 
 
 def for_libnbd(directory: Path, files: dict[str, Path]) -> None:

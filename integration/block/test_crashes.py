@@ -9,19 +9,19 @@ from pathlib import Path
 
 import pytest
 
-from checker.consistency.blocks import OF_VOLUMES, Claim, judge
+from checker.history.blocks import OF_VOLUMES, Claim, judge
 from checker.verify import Options, verify
 from integration.block.nodes import BlockNodes
-from integration.cluster import running
-from integration.packages import need
-from tracegen.backend.proxy import HOST, LoopbackWire, Proxy
-from tracegen.backend.sim.volumes import MANIFEST
-from tracegen.block.iscsi import IscsiDevice
-from tracegen.block.nbd import NbdDevice
-from tracegen.block.run import Plan, Run
-from tracegen.disk.power import powered_disk
-from tracegen.errors import HarnessError
-from tracegen.places import RunPlaces
+from integration.support.cluster import running
+from integration.support.packages import need
+from tracegen.backends.disk.power import powered_disk
+from tracegen.backends.proxy import HOST, LoopbackWire, Proxy
+from tracegen.core.errors import HarnessError
+from tracegen.core.run_paths import RunPlaces
+from tracegen.systems.amberio.targets.volumes import MANIFEST
+from tracegen.systems.block.iscsi import IscsiDevice
+from tracegen.systems.block.nbd import NbdDevice
+from tracegen.systems.block.run import Plan, Run
 
 pytestmark = pytest.mark.deep
 

@@ -8,9 +8,9 @@ import pytest
 from typer.testing import CliRunner
 
 from integration.block.nodes import run
-from integration.packages import need
-from tracegen.backend.spawning import free_ports
-from tracegen.cli import app
+from integration.support.packages import need
+from tracegen.backends.spawning import free_ports
+from tracegen.cli.main import app
 
 pytestmark = pytest.mark.clients
 

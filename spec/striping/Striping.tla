@@ -27,7 +27,7 @@
 (* Not covered here, but only by the simulator: racks, the stripes of      *)
 (* unfinished uploads, and when a node that is leaving may be removed.     *)
 (*                                                                         *)
-(* StripingMC.tla states the promises.  The code is impl/node/striping,    *)
+(* StripingMC.tla states the promises.  The code is impl/node/erasure,    *)
 (* and manifest.toml replays its events with these actions.                *)
 (***************************************************************************)
 EXTENDS Codes

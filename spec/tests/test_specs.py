@@ -4,8 +4,9 @@ from typing import Final
 
 import pytest
 
-from checker import model, results, tla_source, tlc
-from checker.model_command import SPECS
+from checker.cli.model_command import SPECS
+from checker.modelcheck import model, results
+from checker.tla import tla_source, tlc
 
 SUITES: Final = model.read_suites(SPECS)
 REGISTER: Final = SUITES["register"]

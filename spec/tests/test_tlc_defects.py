@@ -8,9 +8,10 @@ from typing import Final
 
 import pytest
 
-from checker import model, tlc, tlc_config
-from checker.model_command import SPECS
-from checker.tlc_patch import LAZY_FUNCTION
+from checker.cli.model_command import SPECS
+from checker.modelcheck import model
+from checker.tla import tlc, tlc_config
+from checker.tla.tlc_patch import LAZY_FUNCTION
 
 LONG: Final = {f"{spec}-{m.name}": m for spec, suite in model.read_suites(SPECS).items() for m in suite.long_models}
 DEFERRING: Final = "access-keys"  # TLC keeps a function lazy if its domain is a set of records

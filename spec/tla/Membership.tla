@@ -26,7 +26,7 @@
 (* that no head names yet: simulated clusters cover those.                 *)
 (*                                                                         *)
 (* The code: impl/protocol/membership.py, impl/cluster/epochs.py,          *)
-(* impl/node/moving.                                                       *)
+(* impl/node/membership.                                                       *)
 (***************************************************************************)
 EXTENDS Joint, Sequences
 

@@ -1,7 +1,7 @@
 ------------------------------- MODULE Outbox -------------------------------
 (***************************************************************************)
 (* How the changes of one object reach one target: a webhook, or a bucket  *)
-(* of another cluster.  The code is impl/api/outbox.                       *)
+(* of another cluster.  The code is impl/services/outbox.                       *)
 (*                                                                         *)
 (* The object and its outbox are two linearizable registers, which no step *)
 (* changes together.  A writer announces its change in the outbox, makes   *)

@@ -22,7 +22,7 @@ from typing import Final, Literal
 import msgspec
 
 from checker.resources import package_directory
-from tracegen.errors import HarnessError
+from tracegen.core.errors import HarnessError
 from tracegen.mutants.groups import Place
 from tracegen.mutants.start import NotFoundOnce, changed
 from tracegen.systems.amberio.watch.findings import By

@@ -10,10 +10,10 @@ from typing import Any, Final
 
 import msgspec
 
-from tracegen.backend.spawning import die_with_parent
+from tracegen.backends.spawning import die_with_parent
 from tracegen.mutants.catalogue import changes_of
 from tracegen.mutants.start import PROGRAM, install
-from tracegen.swarm.child import Child
+from tracegen.search.swarm.child import Child
 
 _here: list[str] = []
 """The mutants of this process."""

@@ -13,13 +13,13 @@ from pathlib import Path
 from typing import Final, Literal
 
 from checker.progress import Notify
-from tracegen import scenario as scenarios
-from tracegen.backend.choice import carry_out_on
-from tracegen.checking import Checked, verify
-from tracegen.errors import HarnessError
+from tracegen.backends.choice import carry_out_on
+from tracegen.core import scenario as scenarios
+from tracegen.core.errors import HarnessError
+from tracegen.core.run_paths import RunPlaces
+from tracegen.core.scenario import Scenario
 from tracegen.mutants import catalogue
-from tracegen.places import RunPlaces
-from tracegen.scenario import Scenario
+from tracegen.runner.checking import Checked, verify
 
 OTHERS: Final = "faults-in-turn"
 """The scenario for mutants without their own."""

@@ -9,8 +9,8 @@ from concurrent.futures import Future
 from pathlib import Path
 from typing import Final, TypeVar
 
-from tracegen.errors import HarnessError
-from tracegen.systems.plugin import NoEffect
+from tracegen.core.errors import HarnessError
+from tracegen.core.system import NoEffect
 
 CALL_S: Final = 300.0
 _NOT_PLUGINS: Final = (sysconfig.get_path("stdlib"), str(Path(__file__).parent), "<")

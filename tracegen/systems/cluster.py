@@ -10,19 +10,19 @@ from collections.abc import AsyncIterator, Collection
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Final
 
-from tracegen.backend.docker.clock import NodeClock
-from tracegen.backend.face import Crossing, NodeState, Wire
-from tracegen.backend.probing import is_reset
-from tracegen.disk.copies import empty
-from tracegen.disk.power import PoweredDisk, powered_disk
-from tracegen.disk.throttle import Throttle, throttle_of
-from tracegen.errors import HarnessError
-from tracegen.nemesis.face import all_started
-from tracegen.places import RunPlaces, last_lines
+from tracegen.backends.disk.copies import empty
+from tracegen.backends.disk.power import PoweredDisk, powered_disk
+from tracegen.backends.disk.throttle import Throttle, throttle_of
+from tracegen.backends.docker.clock import NodeClock
+from tracegen.backends.probing import is_reset
+from tracegen.core.cluster import Crossing, NodeState, Wire
+from tracegen.core.errors import HarnessError
+from tracegen.core.nemesis import all_started
+from tracegen.core.run_paths import RunPlaces, last_lines
+from tracegen.core.system import Node, System
 from tracegen.systems.calling import call
 from tracegen.systems.hosts import Hosts, hosts_for
 from tracegen.systems.network import Network
-from tracegen.systems.plugin import Node, System
 from tracegen.systems.processes import Runner
 
 NEED_FUSE: Final = frozenset({"disk_full", "slow_disk", "power_cut"})

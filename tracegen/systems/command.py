@@ -8,13 +8,13 @@ from typing import Annotated, Final, NoReturn
 
 import typer
 
-from checker.consistency import as_text
+from checker.history import as_text
 from checker.progress import Progress
 from checker.resources import package_directory
 from checker.terminal import echo, echo_json
-from tracegen.errors import HarnessError
-from tracegen.places import RunPlaces, new_run
-from tracegen.redaction import redacted
+from tracegen.core.errors import HarnessError
+from tracegen.core.redaction import redacted
+from tracegen.core.run_paths import RunPlaces, new_run
 from tracegen.systems.faults import KINDS
 from tracegen.systems.loading import load
 from tracegen.systems.run import Settings, SystemVerdict, on_timeline, run_system

@@ -8,13 +8,13 @@ from contextlib import asynccontextmanager, closing, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from tracegen.backend.docker.container import ControlledContainer
-from tracegen.backend.docker.engine import INSTEAD, Mark, connect, remove, understood
-from tracegen.backend.docker.network import Network, make_network
-from tracegen.backend.docker.reaper import Reaper
-from tracegen.backend.face import NodeState
-from tracegen.errors import HarnessError
-from tracegen.systems.plugin import Address, Node, System
+from tracegen.backends.docker.container import ControlledContainer
+from tracegen.backends.docker.engine import INSTEAD, Mark, connect, remove, understood
+from tracegen.backends.docker.network import Network, make_network
+from tracegen.backends.docker.reaper import Reaper
+from tracegen.core.cluster import NodeState
+from tracegen.core.errors import HarnessError
+from tracegen.core.system import Address, Node, System
 from tracegen.systems.processes import Runner
 
 if TYPE_CHECKING:

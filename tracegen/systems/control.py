@@ -6,10 +6,10 @@ import time
 from collections.abc import Callable, Coroutine
 from typing import Any, Final, TypeVar
 
-from tracegen.errors import HarnessError
+from tracegen.core.errors import HarnessError
+from tracegen.core.system import NoEffect
 from tracegen.systems.calling import describe
 from tracegen.systems.cluster import SystemCluster
-from tracegen.systems.plugin import NoEffect
 
 POLL_S: Final = 0.2
 T = TypeVar("T")

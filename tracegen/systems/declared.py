@@ -13,9 +13,9 @@ from typing import Any, Literal
 
 import msgspec
 
-from tracegen.errors import HarnessError
+from tracegen.core.errors import HarnessError
+from tracegen.core.system import Call, Client, Node, System
 from tracegen.systems.control import Control
-from tracegen.systems.plugin import Call, Client, Node, System
 from tracegen.systems.templates import Request, Variables, render
 
 
@@ -82,7 +82,7 @@ class DeclaredSystem(System):
         try:
             self.declared = msgspec.convert(tomllib.loads(file.read_text(encoding="utf-8")), Declaration)
         except (OSError, ValueError, msgspec.ValidationError) as error:
-            raise HarnessError(f"{file}: {error}; docs/systems.md lists the keys") from None
+            raise HarnessError(f"{file}: {error}; docs/verify/systems.md lists the keys") from None
         for key in Attributes.__struct_fields__:
             if (value := getattr(self.declared, key)) is not None:
                 setattr(self, key, value)

@@ -5,10 +5,10 @@ from typing import Final
 
 import msgspec
 
-from tracegen.checking import Checked, verify
-from tracegen.places import RunPlaces
+from tracegen.core.run_paths import RunPlaces
+from tracegen.core.system import Node, System
+from tracegen.runner.checking import Checked, verify
 from tracegen.systems.calling import call
-from tracegen.systems.plugin import Node, System
 
 FOLDER: Final = "spec"
 """Below the run: the checker's view of it, with the traces only, and its verdict and report."""

@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from checker.consistency import Operation
+from checker.history import Operation
 
 MAX_GROUPS: Final = 6
 _VARYING: Final = re.compile(r"\b(?![45]\d\d\b)\w*\d\w*")

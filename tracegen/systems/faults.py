@@ -1,4 +1,4 @@
-"""The faults that any system can suffer: each is a nemesis of `tracegen/nemesis` with a target and a shape.
+"""The faults that any system can suffer: each is a nemesis of `tracegen/faults` with a target and a shape.
 
 To break a system under a load of your own:
 
@@ -21,18 +21,18 @@ from typing import Final, NamedTuple, cast
 
 import msgspec
 
-from tracegen.backend.face import Cluster
-from tracegen.errors import HarnessError
-from tracegen.fault_spec import FaultSpec
-from tracegen.nemesis.face import Scene, Seen
-from tracegen.nemesis.inject import NEMESES, carry_out
-from tracegen.nemesis.restart import Restart
-from tracegen.redaction import redacted
-from tracegen.schedule import links, targets
+from tracegen.core.cluster import Cluster
+from tracegen.core.errors import HarnessError
+from tracegen.core.fault_spec import FaultSpec
+from tracegen.core.nemesis import Scene, Seen
+from tracegen.core.redaction import redacted
+from tracegen.core.schedule import links, targets
+from tracegen.core.system import System
+from tracegen.faults.inject import NEMESES, carry_out
+from tracegen.faults.restart import Restart
 from tracegen.systems.calling import call
 from tracegen.systems.cluster import SystemCluster
 from tracegen.systems.control import Control
-from tracegen.systems.plugin import System
 
 FAULT_S: Final = 2.0
 ATTEMPTS: Final = 4

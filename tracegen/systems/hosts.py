@@ -4,12 +4,12 @@ import os
 from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import Protocol
 
-from tracegen.backend.proxy import HOST
-from tracegen.backend.sockets import has_socket, socket_inode
-from tracegen.backend.spawning import free_ports
-from tracegen.errors import HarnessError
+from tracegen.backends.proxy import HOST
+from tracegen.backends.sockets import has_socket, socket_inode
+from tracegen.backends.spawning import free_ports
+from tracegen.core.errors import HarnessError
+from tracegen.core.system import Address, Node, System
 from tracegen.systems.containers import containers
-from tracegen.systems.plugin import Address, Node, System
 from tracegen.systems.processes import ProcessTree, Runner
 
 

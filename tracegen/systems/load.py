@@ -12,13 +12,13 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from checker.consistency import Operation
-from tracegen.errors import HarnessError
-from tracegen.redaction import redacted
+from checker.history import Operation
+from tracegen.core.errors import HarnessError
+from tracegen.core.redaction import redacted
+from tracegen.core.system import Call, Client, Refused
 from tracegen.systems.calling import call, describe
 from tracegen.systems.cluster import SystemCluster
 from tracegen.systems.failures import frequent_failures
-from tracegen.systems.plugin import Call, Client, Refused
 from tracegen.systems.workloads import Session, Workload
 
 KEYS_AT_A_TIME: Final = 3

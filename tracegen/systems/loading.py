@@ -12,10 +12,10 @@ from types import ModuleType
 from typing import Final
 
 from checker.resources import package_directory
-from tracegen.errors import HarnessError
+from tracegen.core.errors import HarnessError
+from tracegen.core.system import System
 from tracegen.systems.calling import describe
 from tracegen.systems.declared import DeclaredSystem
-from tracegen.systems.plugin import System
 
 ENTRY_POINTS: Final = "amberio.systems"
 """The group of entry points. Each names a subclass of System, or the path of a plug-in."""

@@ -15,10 +15,10 @@ from contextlib import closing
 from functools import partial
 from typing import Final, cast
 
-from tracegen.backend.face import Crossing
-from tracegen.backend.proxy import HOST, LoopbackWire, Proxy, Routed
-from tracegen.schedule import Link
-from tracegen.systems.plugin import Address
+from tracegen.backends.proxy import HOST, LoopbackWire, Proxy, Routed
+from tracegen.core.cluster import Crossing
+from tracegen.core.schedule import Link
+from tracegen.core.system import Address
 
 OUTSIDE: Final = ""
 ECHO_S: Final = 10.0

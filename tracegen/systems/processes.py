@@ -9,11 +9,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple, Protocol
 
-from tracegen.backend.face import NodeState
-from tracegen.backend.sockets import has_socket
-from tracegen.backend.spawning import spawn
-from tracegen.errors import HarnessError
-from tracegen.systems.plugin import Node
+from tracegen.backends.sockets import has_socket
+from tracegen.backends.spawning import spawn
+from tracegen.core.cluster import NodeState
+from tracegen.core.errors import HarnessError
+from tracegen.core.system import Node
 
 GRACE_S: Final = 15.0
 STOPPED_S: Final = 1.0

@@ -8,19 +8,19 @@ from typing import Final
 
 from msgspec.structs import asdict, replace
 
-from checker.consistency import Anomaly, Fault, History, Model, Verdict, find_model, judge, write_history, write_reports
 from checker.errors import CannotCheck
+from checker.history import Anomaly, Fault, History, Model, Verdict, find_model, judge, write_history, write_reports
 from checker.progress import Notify
-from tracegen.errors import HarnessError
-from tracegen.interruption import run_interruptibly
-from tracegen.places import RunPlaces
-from tracegen.redaction import redacted
+from tracegen.core.errors import HarnessError
+from tracegen.core.interruption import run_interruptibly
+from tracegen.core.redaction import redacted
+from tracegen.core.run_paths import RunPlaces
+from tracegen.core.system import System
 from tracegen.systems.cluster import running
 from tracegen.systems.events import judge_events
 from tracegen.systems.failures import Failures, frequent_failures
 from tracegen.systems.faults import FAULT_S, Injected, Injector, chosen_faults
 from tracegen.systems.load import Load
-from tracegen.systems.plugin import System
 from tracegen.systems.workloads import Workload, chosen_workload
 
 CLIENTS_PER_NODE: Final = 2

@@ -14,8 +14,8 @@ from urllib.parse import urlsplit
 import jinja2
 import msgspec
 
-from tracegen.errors import HarnessError
-from tracegen.systems.plugin import Address, Refused
+from tracegen.core.errors import HarnessError
+from tracegen.core.system import Address, Refused
 
 SHOWN_CHARACTERS: Final = 200
 ANSWER_BYTES_MAX: Final = 16 * 1024 * 1024

@@ -1,4 +1,4 @@
-"""What clients do: one workload for each model of `checker.consistency`. docs/histories.md lists their operations.
+"""What clients do: one workload for each model of `checker.history`. docs/verify/histories.md lists their operations.
 
 All values are unique integers, which lets a model tell which write a read has seen.
 """
@@ -9,9 +9,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any, Final, Protocol
 
-from checker.consistency import Operation
-from tracegen.errors import HarnessError
-from tracegen.systems.plugin import System
+from checker.history import Operation
+from tracegen.core.errors import HarnessError
+from tracegen.core.system import System
 
 ACCOUNTS: Final = "abcde"
 BALANCE: Final = 20

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from checker import manifest as manifests
-from checker.load import NO_KEY, load
-from checker.order import linear_extension
+from checker.trace import manifest as manifests
+from checker.trace.load import NO_KEY, load
+from checker.trace.order import linear_extension
 
 Line = dict[str, Any]
 

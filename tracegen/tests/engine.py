@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.backend.docker.engine import connect
-from tracegen.backend.docker.images import Images, images
-from tracegen.errors import HarnessError
+from tracegen.backends.docker.engine import connect
+from tracegen.backends.docker.images import Images, images
+from tracegen.core.errors import HarnessError
 
 ROOT = Path(__file__).resolve().parents[2]
 START_S = 120.0

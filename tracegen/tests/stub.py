@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from tracegen.places import RunPlaces
-from tracegen.scenario import ClusterShape
+from tracegen.core.run_paths import RunPlaces
+from tracegen.core.scenario import ClusterShape
 from tracegen.systems.amberio.process_cluster import ProcessCluster
 
 STUB = (sys.executable, str(Path(__file__).parent / "stub_node.py"))

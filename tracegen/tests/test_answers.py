@@ -6,8 +6,8 @@ from typing import cast
 
 import pytest
 
-from tracegen.backend.face import Answer, Connection
-from tracegen.history import Kind
+from tracegen.core.cluster import Answer, Connection
+from tracegen.core.history import Kind
 from tracegen.systems.amberio.workload.asked import Read
 from tracegen.systems.amberio.workload.native import Native
 from tracegen.systems.amberio.workload.s3 import S3

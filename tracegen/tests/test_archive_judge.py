@@ -3,9 +3,9 @@
 import pytest
 
 from checker.run_file import ArchiveKeys
-from tracegen.archive.face import Change, Held
-from tracegen.archive.shape import ArchiveShape, ModeRule
-from tracegen.history import Kind, Operation, Outcome
+from tracegen.backends.archive.interface import Change, Held
+from tracegen.backends.archive.shape import ArchiveShape, ModeRule
+from tracegen.core.history import Kind, Operation, Outcome
 from tracegen.systems.amberio.archive.judge import Current, Past, acknowledged_too_early, compare
 
 KEYS = ArchiveKeys("cluster/", "run/")

@@ -14,21 +14,21 @@ import yaml
 from impl.archive.bucket import ALWAYS, Label
 from impl.errors import ArchiveError
 from impl.tests.waiting import IdleTimeLoop, run_in_idle_time
-from tracegen.archive.face import WayFaults
-from tracegen.archive.shape import ArchiveShape
-from tracegen.backend.connection import HttpConnection
-from tracegen.backend.proxy import HOST
-from tracegen.backend.sim.archive import SimBucket
-from tracegen.backend.sim.loop import SimLoop
-from tracegen.errors import Lost, NotSent
-from tracegen.fault_spec import ARCHIVE_NEMESES, FaultSpec
-from tracegen.history import Recorder, RunClock
-from tracegen.nemesis.inject import Injection, inject
-from tracegen.places import RunPlaces
-from tracegen.scenario import ClusterShape
-from tracegen.schedule import PlannedFault
+from tracegen.backends.archive.interface import WayFaults
+from tracegen.backends.archive.shape import ArchiveShape
+from tracegen.backends.connection import HttpConnection
+from tracegen.backends.proxy import HOST
+from tracegen.backends.sim.loop import SimLoop
+from tracegen.core.errors import Lost, NotSent
+from tracegen.core.fault_spec import ARCHIVE_NEMESES, FaultSpec
+from tracegen.core.history import Recorder, RunClock
+from tracegen.core.run_paths import RunPlaces
+from tracegen.core.scenario import ClusterShape
+from tracegen.core.schedule import PlannedFault
+from tracegen.faults.inject import Injection, inject
 from tracegen.systems.amberio.archive.s3 import BUCKET, S3Behind
 from tracegen.systems.amberio.process_cluster import ProcessCluster
+from tracegen.systems.amberio.sim.archive import SimBucket
 from tracegen.tests.stub import STUB
 
 pytestmark = pytest.mark.gate

@@ -16,9 +16,9 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
 from impl.tests.waiting import until
-from tracegen.archive.face import Held, WayFaults
-from tracegen.backend.spawning import free_ports
-from tracegen.errors import HarnessError
+from tracegen.backends.archive.interface import Held, WayFaults
+from tracegen.backends.spawning import free_ports
+from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio.archive.s3 import BUCKET, S3Behind, S3Process
 
 pytestmark = pytest.mark.gate

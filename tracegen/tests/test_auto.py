@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from tracegen.errors import HarnessError
+from tracegen.core.errors import HarnessError
 from tracegen.mutants import catalogue
 from tracegen.mutants.auto import command, probes, trying
 from tracegen.mutants.auto.attempts import HUNG, MEMORY_BYTES_MAX, Attempt, Run, run
@@ -57,7 +57,11 @@ def test_every_mutant_is_python_and_names_its_place() -> None:
 
 def test_mutants_are_made_of_all_the_server_s_rooms_and_not_of_tests() -> None:
     files = {one.file for one in made_in(())}
-    assert {"impl/protocol/acceptor.py", "impl/node/request/coordinator.py", "impl/node/replica/replica.py"} <= files
+    assert {
+        "impl/protocol/acceptor.py",
+        "impl/node/coordinator/coordinator.py",
+        "impl/node/replica/replica.py",
+    } <= files
     assert not [file for file in files if "/tests/" in file]
 
 

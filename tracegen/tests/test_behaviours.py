@@ -2,9 +2,9 @@
 
 import pytest
 
-from checker.tlc import locate
-from tracegen.backend.sim.drive import WalkStep, mismatches
-from tracegen.behaviours import PrintedStep, read, walk
+from checker.tla.tlc import locate
+from tracegen.systems.amberio.targets.behaviours import PrintedStep, read, walk
+from tracegen.systems.amberio.targets.drive import WalkStep, mismatches
 
 pytestmark = pytest.mark.gate
 

@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from checker.consistency.blocks import OF_VOLUMES, PROMISES, Claim, Request, judge
-from tracegen.backend.spawning import free_ports
-from tracegen.block.liar import LIES, Liar
-from tracegen.block.nbd import NbdDevice
-from tracegen.block.run import Plan, Run
-from tracegen.cli import app
+from checker.history.blocks import OF_VOLUMES, PROMISES, Claim, Request, judge
+from tracegen.backends.spawning import free_ports
+from tracegen.cli.main import app
+from tracegen.systems.block.liar import LIES, Liar
+from tracegen.systems.block.nbd import NbdDevice
+from tracegen.systems.block.run import Plan, Run
 
 
 def history_of(lie: str, seed: int, depth: int = 1) -> list[Request]:

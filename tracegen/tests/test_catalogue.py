@@ -11,8 +11,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tracegen import scenario as scenarios
-from tracegen.errors import HarnessError
+from tracegen.core import scenario as scenarios
+from tracegen.core.errors import HarnessError
 from tracegen.mutants import catalogue
 from tracegen.mutants.start import PROGRAM, changed
 

@@ -14,14 +14,14 @@ import msgspec
 import pytest
 from typer.testing import CliRunner, Result
 
-from checker import tlc
-from checker.consistency import find_model, judge, read_history
-from checker.consistency.s3.calls import Call, as_call
-from checker.consistency.s3.promises import PROMISES
-from checker.consistency.s3.replay import replay
-from tracegen.certificate import breaking, cleaning, connection, session
-from tracegen.certificate.verdict import Certificate
-from tracegen.cli import app
+from checker.history import find_model, judge, read_history
+from checker.history.s3.calls import Call, as_call
+from checker.history.s3.promises import PROMISES
+from checker.history.s3.replay import replay
+from checker.tla import tlc
+from tracegen.cli.main import app
+from tracegen.systems.s3 import breaking, cleaning, connection, session
+from tracegen.systems.s3.verdict import Certificate
 from tracegen.tests.small_s3 import Message, Response, Version, error
 from tracegen.tests.small_s3_server import Server, serving
 
@@ -50,7 +50,7 @@ OUTAGES: Final[tuple[Response | str, ...]] = (
 )
 PLUGIN: Final = f"""
 import sys
-from tracegen.systems.plugin import System
+from tracegen.core.system import System
 
 class Small(System):
     nodes = ("n1",)
@@ -302,7 +302,7 @@ def test_a_mistake_is_reported_with_what_to_do(options: str, expected: str) -> N
 
 
 def test_the_manual_has_every_promise_and_every_field_of_the_json() -> None:
-    manual = (ROOT / "docs" / "certificate.md").read_text()
+    manual = (ROOT / "docs/verify/s3-conformance.md").read_text()
     rows = re.findall(r"^\| `([a-z0-9-]+)` \| ([A-Z][^|]*\.) \|$", manual, re.MULTILINE)
     assert rows == [(name, promise.statement) for name, promise in PROMISES.items()]
     assert [name for name in Certificate.__struct_fields__ if f"`{name}`" not in manual] == []

@@ -7,10 +7,10 @@ from typing import Final
 
 import pytest
 
-from checker.consistency.s3.findings import Findings
-from checker.consistency.s3.judge import judge_calls
-from tracegen.certificate import connection, probes
-from tracegen.certificate.session import Session, Target
+from checker.history.s3.findings import Findings
+from checker.history.s3.judge import judge_calls
+from tracegen.systems.s3 import connection, probes
+from tracegen.systems.s3.session import Session, Target
 from tracegen.tests.small_s3 import Bucket, Message, Response
 from tracegen.tests.small_s3_server import serving
 

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from tracegen import checking
-from tracegen.errors import HarnessError
-from tracegen.places import RunPlaces
+from tracegen.core.errors import HarnessError
+from tracegen.core.run_paths import RunPlaces
+from tracegen.runner import checking
 
 ACCEPTED = '{"status": "accepted"}'
 

@@ -12,8 +12,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tracegen.errors import HarnessError
-from tracegen.swarm.child import call_in_child
+from tracegen.core.errors import HarnessError
+from tracegen.search.swarm.child import call_in_child
 
 WAIT_S = 30.0
 
@@ -57,7 +57,7 @@ def test_a_call_that_ends_its_process_is_a_mistake_with_a_cause_and_the_next_has
 
 def test_a_process_ends_with_the_one_that_started_it_however_that_ends() -> None:
     program = (
-        "import os, time; from tracegen.swarm.child import call_in_child; "
+        "import os, time; from tracegen.search.swarm.child import call_in_child; "
         "print(call_in_child(os.getpid), flush=True); time.sleep(600)"
     )
     with subprocess.Popen([sys.executable, "-c", program], stdout=subprocess.PIPE) as parent:

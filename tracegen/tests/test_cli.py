@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from tracegen.cli import app
+from tracegen.cli.main import app
+from tracegen.core.scenario import names
 from tracegen.mutants import catalogue
-from tracegen.scenario import names
 
 COMMANDS = ("run", "list", "describe", "demo", "mutants", "sim", "clean", "soak", "replay", "rejudge")
 

@@ -8,11 +8,11 @@ from typing import cast
 
 import pytest
 
-from tracegen.backend.face import Answer, Cluster
-from tracegen.errors import Lost
-from tracegen.history import Recorder, RunClock
-from tracegen.operations import Listed
-from tracegen.scenario import Workload
+from tracegen.core.cluster import Answer, Cluster
+from tracegen.core.errors import Lost
+from tracegen.core.history import Recorder, RunClock
+from tracegen.core.scenario import Workload
+from tracegen.systems.amberio.operations import Listed
 from tracegen.systems.amberio.workload.api import Api
 from tracegen.systems.amberio.workload.asked import Version
 from tracegen.systems.amberio.workload.client import Client, Shared

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tracegen.history import Operation
+from tracegen.core.history import Operation
 from tracegen.systems.amberio.convergence import IN_HEAD_BYTES_MAX, Held
 
 NODES = ("n1", "n2", "n3")

@@ -10,14 +10,14 @@ from hypothesis import strategies as st
 from typer.testing import CliRunner
 
 from impl.storage.engines import ENGINES
-from tracegen.backend.sim.crash.recorder import ROOT, Create, Mark, Operation, Rename, Sync, Write
-from tracegen.backend.sim.crash.rot import run as rot
-from tracegen.backend.sim.crash.run import LOG_TIER, Outcome, recorded_disk, try_seed
-from tracegen.backend.sim.crash.states import crashes
-from tracegen.backend.sim.logs import quiet_logs
-from tracegen.cli import app
-from tracegen.errors import HarnessError
+from tracegen.cli.main import app
+from tracegen.core.errors import HarnessError
 from tracegen.mutants import catalogue
+from tracegen.systems.amberio.sim.logs import quiet_logs
+from tracegen.systems.amberio.targets.crash.recorder import ROOT, Create, Mark, Operation, Rename, Sync, Write
+from tracegen.systems.amberio.targets.crash.rot import run as rot
+from tracegen.systems.amberio.targets.crash.run import LOG_TIER, Outcome, recorded_disk, try_seed
+from tracegen.systems.amberio.targets.crash.states import crashes
 
 OLD, NEW = b"old" * 400, b"new" * 400
 FILE, TEMPORARY = 1, 2

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tracegen import scenario as scenarios
-from tracegen.swarm.trial import try_seed
+from tracegen.core import scenario as scenarios
+from tracegen.search.swarm.trial import try_seed
 
 pytestmark = pytest.mark.deep
 

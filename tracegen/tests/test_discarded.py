@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.nemesis.inject import Injection
+from tracegen.faults.inject import Injection
 from tracegen.systems.amberio.discarded import TAKES_DISKS, discarded
 
 

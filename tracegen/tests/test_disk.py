@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.disk.platter import Platter
-from tracegen.disk.power import PoweredDisk
-from tracegen.errors import HarnessError
+from tracegen.backends.disk.backing_store import Platter
+from tracegen.backends.disk.power import PoweredDisk
+from tracegen.core.errors import HarnessError
 
 pytestmark = pytest.mark.gate
 

@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from tracegen.backend.docker.engine import Mark, connect, left_by, remove, runs_there
-from tracegen.backend.docker.network import make_network
-from tracegen.cli import app
+from tracegen.backends.docker.engine import Mark, connect, left_by, remove, runs_there
+from tracegen.backends.docker.network import make_network
+from tracegen.cli.main import app
 from tracegen.tests.engine import need_engine
 
 pytestmark = pytest.mark.containers

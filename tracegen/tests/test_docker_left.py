@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.archive.shape import ArchiveShape
-from tracegen.backend.choice import carry_out_on
-from tracegen.backend.docker.engine import Mark, connect, left_by
-from tracegen.checking import verify
-from tracegen.fault_spec import FaultSpec
-from tracegen.places import RunPlaces
-from tracegen.scenario import ClusterShape, Scenario, Workload
+from tracegen.backends.archive.shape import ArchiveShape
+from tracegen.backends.choice import carry_out_on
+from tracegen.backends.docker.engine import Mark, connect, left_by
+from tracegen.core.fault_spec import FaultSpec
+from tracegen.core.run_paths import RunPlaces
+from tracegen.core.scenario import ClusterShape, Scenario, Workload
+from tracegen.runner.checking import verify
 from tracegen.tests.engine import need_engine
 
 pytestmark = [pytest.mark.containers, pytest.mark.deep]

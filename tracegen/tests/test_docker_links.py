@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from tracegen.backend.docker.links import FilteredWire, PacketFilter
-from tracegen.errors import HarnessError
+from tracegen.backends.docker.links import FilteredWire, PacketFilter
+from tracegen.core.errors import HarnessError
 
 
 class FakeMachine:

@@ -7,14 +7,14 @@ from typing import Any
 
 import pytest
 
-from tracegen.backend.docker.disk import VolumeDisk
-from tracegen.backend.docker.links import FilteredWire
-from tracegen.fault_spec import FaultSpec
-from tracegen.history import Recorder, RunClock
-from tracegen.nemesis.inject import Injection, inject
-from tracegen.places import RunPlaces
-from tracegen.scenario import ClusterShape
-from tracegen.schedule import PlannedFault, links
+from tracegen.backends.docker.disk import VolumeDisk
+from tracegen.backends.docker.links import FilteredWire
+from tracegen.core.fault_spec import FaultSpec
+from tracegen.core.history import Recorder, RunClock
+from tracegen.core.run_paths import RunPlaces
+from tracegen.core.scenario import ClusterShape
+from tracegen.core.schedule import PlannedFault, links
+from tracegen.faults.inject import Injection, inject
 from tracegen.systems.amberio.docker_cluster import DockerCluster
 from tracegen.tests.engine import need_engine
 

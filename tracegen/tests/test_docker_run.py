@@ -12,13 +12,13 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from integration.cluster import wait_until
-from tracegen import scenario as scenarios
-from tracegen.backend.choice import carry_out_on
-from tracegen.backend.docker.engine import HARNESS, RUN, Mark, connect, left_by
-from tracegen.checking import verify
-from tracegen.nemesis.inject import Injection
-from tracegen.places import RunPlaces
+from integration.support.cluster import wait_until
+from tracegen.backends.choice import carry_out_on
+from tracegen.backends.docker.engine import HARNESS, RUN, Mark, connect, left_by
+from tracegen.core import scenario as scenarios
+from tracegen.core.run_paths import RunPlaces
+from tracegen.faults.inject import Injection
+from tracegen.runner.checking import verify
 from tracegen.tests.engine import need_engine
 
 pytestmark = pytest.mark.containers

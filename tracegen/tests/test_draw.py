@@ -9,13 +9,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tracegen import scenario as scenarios
-from tracegen.fault_spec import ARCHIVE_NEMESES, CONTAINER_NEMESES, NEMESES, FaultSpec
-from tracegen.operations import KINDS
-from tracegen.schedule import plan
-from tracegen.swarm import draw_archive, draw_rare
-from tracegen.swarm.draw import OF_LINKS, OF_NODES, QUIET_S, draw, may_both_be
-from tracegen.writing import to_toml
+from tracegen.core import scenario as scenarios
+from tracegen.core.fault_spec import ARCHIVE_NEMESES, CONTAINER_NEMESES, NEMESES, FaultSpec
+from tracegen.core.schedule import plan
+from tracegen.core.writing import to_toml
+from tracegen.search.swarm import draw_archive, draw_rare
+from tracegen.search.swarm.draw import OF_LINKS, OF_NODES, QUIET_S, draw, may_both_be
+from tracegen.systems.amberio.operations import KINDS
 
 SEEDS = st.integers(0, 2**32)
 MANY = range(1000)

@@ -12,12 +12,12 @@ from typing import Any
 
 import pytest
 
-from tracegen import scenario as scenarios
-from tracegen.backend.sim.glitch import GLITCH, Glitch
-from tracegen.backend.sim.glitching import WaitPoints
-from tracegen.backend.sim.loop import SimLoop
-from tracegen.fault_spec import FaultSpec
-from tracegen.swarm.trial import try_seed
+from tracegen.backends.sim.glitch import GLITCH, Glitch
+from tracegen.backends.sim.loop import SimLoop
+from tracegen.core import scenario as scenarios
+from tracegen.core.fault_spec import FaultSpec
+from tracegen.search.swarm.trial import try_seed
+from tracegen.systems.amberio.sim.glitching import WaitPoints
 
 
 @pytest.fixture

@@ -8,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tracegen.mutants.groups import Group, Place, culprits, grouped
-from tracegen.swarm import hunt
-from tracegen.swarm.trial import Outcome
+from tracegen.search.swarm import hunt
+from tracegen.search.swarm.trial import Outcome
 
 MUTANTS = tuple(f"m{number}" for number in range(32))
 places = st.builds(

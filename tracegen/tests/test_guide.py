@@ -12,21 +12,21 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from typer.testing import CliRunner
 
-from checker import manifest
-from tracegen import scenario as scenarios
-from tracegen.backend.sim.session import simulate
-from tracegen.cli import app
-from tracegen.guide import coverage
-from tracegen.guide.steer import FRESH_FIRST, Guide
-from tracegen.guide.swarm import try_guided
-from tracegen.guide.vary import VARIATIONS, Variation
-from tracegen.places import RunPlaces
-from tracegen.scenario import Scenario
-from tracegen.swarm.draw import OF_LINKS, draw, may_both_be
+from checker.trace import manifest
+from tracegen.cli.main import app
+from tracegen.core import scenario as scenarios
+from tracegen.core.run_paths import RunPlaces
+from tracegen.core.scenario import Scenario
+from tracegen.core.writing import to_toml
+from tracegen.search.guide import coverage
+from tracegen.search.guide.steer import FRESH_FIRST, Guide
+from tracegen.search.guide.swarm import try_guided
+from tracegen.search.guide.vary import VARIATIONS, Variation
+from tracegen.search.swarm.draw import OF_LINKS, draw, may_both_be
+from tracegen.systems.amberio.sim.session import simulate
 from tracegen.systems.amberio.watch import events
 from tracegen.systems.amberio.watch.findings import look
 from tracegen.systems.amberio.watch.reached import reached, reached_in
-from tracegen.writing import to_toml
 
 pytestmark = pytest.mark.deep
 

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tracegen.history import FLUSH_LINES, Operation, Recorder, RunClock
+from tracegen.core.history import FLUSH_LINES, Operation, Recorder, RunClock
 from tracegen.systems.amberio.workload.window import RECENT_WRITES, Window
 
 

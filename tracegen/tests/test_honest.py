@@ -10,15 +10,15 @@ from typing import Final
 import pytest
 from typer.testing import CliRunner
 
-from tracegen import scenario as scenarios
-from tracegen.checking import verify
-from tracegen.cli import app
-from tracegen.guide.coverage import describe, never_reached
+from tracegen.cli.main import app
+from tracegen.core import scenario as scenarios
+from tracegen.core.run_paths import RunPlaces
 from tracegen.mutants import catalogue
-from tracegen.places import RunPlaces
-from tracegen.swarm import draw_changes, draw_codes, draw_glitches
-from tracegen.swarm.pool import try_seeds
-from tracegen.swarm.trial import try_seed
+from tracegen.runner.checking import verify
+from tracegen.search.guide.coverage import describe, never_reached
+from tracegen.search.swarm import draw_changes, draw_codes, draw_glitches
+from tracegen.search.swarm.pool import try_seeds
+from tracegen.search.swarm.trial import try_seed
 
 SEEDS: Final = range(1, 201)
 JUDGED_EVERY: Final = 50

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tracegen.mutants import catalogue
-from tracegen.swarm.hunt import hunt, hunt_all, shipped
+from tracegen.search.swarm.hunt import hunt, hunt_all, shipped
 
 SEEDS = range(1, 11)
 

@@ -5,8 +5,8 @@ from importlib import metadata
 import pytest
 from packaging.utils import canonicalize_name
 
-from integration.test_layout import imported, sources
-from tracegen.backend.docker.requirements import HARNESS_ONLY, installed_versions, of_node, of_rig
+from integration.project.test_layout import imported, sources
+from tracegen.backends.docker.requirements import HARNESS_ONLY, installed_versions, of_node, of_rig
 
 
 @pytest.mark.gate

@@ -6,9 +6,9 @@ from typing import Final
 import pytest
 from typer.testing import CliRunner
 
-from tracegen.cli import app
+from tracegen.cli.main import app
 from tracegen.mutants import catalogue
-from tracegen.swarm.incidents_command import try_seed, usual_seeds
+from tracegen.search.swarm.incidents_command import try_seed, usual_seeds
 
 MUTANTS: Final = sorted(catalogue.PATCHES.with_name("incidents").glob("*.toml"))
 QUICK: Final = ("node-with-a-failed-disk-is-replaced", "import-is-replaced", "only-row-rots")

@@ -6,14 +6,14 @@ import pytest
 from typer.testing import CliRunner
 
 from checker.verify import Options, verify
-from tracegen.backend.sim.crash.log_engine import try_crashes
-from tracegen.backend.sim.crash.log_recovery import trace_recoveries
-from tracegen.backend.sim.log_tier.run import simulate
-from tracegen.cli import app
+from tracegen.cli.main import app
+from tracegen.core.run_paths import RunPlaces
 from tracegen.mutants import catalogue
 from tracegen.mutants.process import call_with
-from tracegen.places import RunPlaces
-from tracegen.swarm.log_tier_command import MUTANTS
+from tracegen.search.swarm.log_tier_command import MUTANTS
+from tracegen.systems.amberio.targets.crash.log_engine import try_crashes
+from tracegen.systems.amberio.targets.crash.log_recovery import trace_recoveries
+from tracegen.systems.amberio.targets.log_tier.run import simulate
 
 RECOVERY = Path(__file__).parents[2] / "spec/logtiering/recovery.toml"
 

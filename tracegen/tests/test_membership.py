@@ -7,15 +7,15 @@ from pathlib import Path
 
 import pytest
 
-from tracegen import scenario as scenarios
-from tracegen.backend.choice import carry_out_on
-from tracegen.checking import verify
-from tracegen.places import RunPlaces
-from tracegen.swarm import draw_changes
-from tracegen.swarm.corners import scenario_of
-from tracegen.swarm.trial import try_seed
+from tracegen.backends.choice import carry_out_on
+from tracegen.core import scenario as scenarios
+from tracegen.core.run_paths import RunPlaces
+from tracegen.core.writing import to_toml
+from tracegen.runner.checking import verify
+from tracegen.search.swarm import draw_changes
+from tracegen.search.swarm.corners import scenario_of
+from tracegen.search.swarm.trial import try_seed
 from tracegen.tests.engine import need_engine
-from tracegen.writing import to_toml
 
 
 def test_the_swarm_draws_every_kind_of_change_and_clusters_of_sixteen() -> None:

@@ -7,11 +7,11 @@ from typing import Any, Literal
 import pytest
 from typer.testing import CliRunner
 
-from tracegen.checking import Verdict
-from tracegen.cli import app
+from tracegen.cli.main import app
+from tracegen.core.scenario import Scenario
 from tracegen.mutants import trials as real_trials
 from tracegen.mutants.trials import Trial, on_real_nodes
-from tracegen.scenario import Scenario
+from tracegen.runner.checking import Verdict
 
 Result = Literal["accepted", "refused", "unchecked"]
 

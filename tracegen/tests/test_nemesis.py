@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from impl.tests.waiting import run_in_idle_time
-from tracegen.fault_spec import NEMESES, FaultSpec
-from tracegen.history import Recorder, RunClock
-from tracegen.nemesis.inject import Injection, inject
-from tracegen.schedule import PlannedFault, links
+from tracegen.core.fault_spec import NEMESES, FaultSpec
+from tracegen.core.history import Recorder, RunClock
+from tracegen.core.schedule import PlannedFault, links
+from tracegen.faults.inject import Injection, inject
 from tracegen.systems.amberio.process_cluster import ProcessCluster
 from tracegen.tests.stub import stub_cluster
 
@@ -186,6 +186,6 @@ def test_a_strike_in_mid_write_waits_for_a_write(tmp_path: Path) -> None:
 
 
 def test_every_nemesis_that_a_scenario_may_name_exists() -> None:
-    from tracegen.nemesis.inject import NEMESES as BUILT
+    from tracegen.faults.inject import NEMESES as BUILT
 
     assert set(BUILT) == set(NEMESES)

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.checking import verify
-from tracegen.places import RunPlaces
-from tracegen.swarm.trial import try_seed
+from tracegen.core.run_paths import RunPlaces
+from tracegen.runner.checking import verify
+from tracegen.search.swarm.trial import try_seed
 
 SEEDS = (
     *(152, 287, 365, 535, 752, 903, 1481, 1717, 1732, 2170, 3035, 4973, 5501, 5590, 6608),

@@ -6,13 +6,13 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from tracegen import scenario as scenarios
-from tracegen.backend.sim.session import simulate
-from tracegen.errors import ScenarioError
-from tracegen.history import Operation
-from tracegen.operations import COPIES, KINDS_OF, LISTS, OF_VERSIONS, REPLAYS
-from tracegen.places import RunPlaces
-from tracegen.scenario import Scenario
+from tracegen.core import scenario as scenarios
+from tracegen.core.errors import ScenarioError
+from tracegen.core.history import Operation
+from tracegen.core.run_paths import RunPlaces
+from tracegen.core.scenario import Scenario
+from tracegen.systems.amberio.operations import COPIES, KINDS_OF, LISTS, OF_VERSIONS, REPLAYS
+from tracegen.systems.amberio.sim.session import simulate
 from tracegen.systems.amberio.watch.findings import look
 
 BEGIN = 'name = "story"\nsays = "Somebody writes, somebody reads."\nduration_s = 2.0\n'

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from tracegen import scenario as scenarios
-from tracegen.backend.choice import carry_out_on
-from tracegen.checking import Checked, verify
-from tracegen.disk.power import PoweredDisk
-from tracegen.errors import HarnessError
-from tracegen.places import RunPlaces
-from tracegen.report import RunReport
+from tracegen.backends.choice import carry_out_on
+from tracegen.backends.disk.power import PoweredDisk
+from tracegen.core import scenario as scenarios
+from tracegen.core.errors import HarnessError
+from tracegen.core.run_paths import RunPlaces
+from tracegen.runner.checking import Checked, verify
+from tracegen.runner.report import RunReport
 
 pytestmark = pytest.mark.deep
 

@@ -14,7 +14,7 @@ import pytest
 import yaml
 
 from impl.tests.waiting import WAIT_S, until
-from tracegen.errors import HarnessError
+from tracegen.core.errors import HarnessError
 from tracegen.tests.stub import stub_cluster
 
 

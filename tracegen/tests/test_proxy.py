@@ -8,7 +8,7 @@ from dataclasses import dataclass
 import pytest
 
 from impl.tests.waiting import run_in_idle_time
-from tracegen.backend.proxy import HELD_BYTES_MAX, LoopbackWire, Proxy
+from tracegen.backends.proxy import HELD_BYTES_MAX, LoopbackWire, Proxy
 
 SOON_S = 0.05
 

@@ -8,10 +8,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from typer.testing import CliRunner
 
-from tracegen.cli import app
-from tracegen.errors import HarnessError
-from tracegen.guide.ranking import features, ranked
-from tracegen.seeds import parse_seeds
+from tracegen.cli.main import app
+from tracegen.core.errors import HarnessError
+from tracegen.search.guide.ranking import features, ranked
+from tracegen.search.seeds import parse_seeds
 from tracegen.systems.amberio.watch.reached import Reached
 
 STATES = st.frozensets(st.tuples(st.sampled_from(("Accept", "Ship")), st.sampled_from("abc")))

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 from typer.testing import CliRunner
 
-from tracegen.cli import app
+from tracegen.cli.main import app
 
 
 @pytest.mark.parametrize("command", ["replay", "shrink"])

@@ -10,13 +10,13 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from tracegen.errors import HarnessError
-from tracegen.fault_spec import FaultSpec
-from tracegen.nemesis.inject import Injection
-from tracegen.places import RunPlaces, new_run
-from tracegen.report import Evidence, RunReport, reasons_against
-from tracegen.run import carry_out
-from tracegen.scenario import ClusterShape, Scenario, Workload
+from tracegen.core.errors import HarnessError
+from tracegen.core.fault_spec import FaultSpec
+from tracegen.core.run_paths import RunPlaces, new_run
+from tracegen.core.scenario import ClusterShape, Scenario, Workload
+from tracegen.faults.inject import Injection
+from tracegen.runner.report import Evidence, RunReport, reasons_against
+from tracegen.runner.run import carry_out
 from tracegen.systems.amberio.process_cluster import ProcessCluster
 from tracegen.systems.amberio.workload import final
 from tracegen.tests.stub import STUB

@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from tracegen import scenario as scenarios
-from tracegen.errors import ScenarioError
+from tracegen.core import scenario as scenarios
+from tracegen.core.errors import ScenarioError
+from tracegen.core.scenario import Scenario
+from tracegen.faults.inject import NEMESES
 from tracegen.mutants.trials import on_real_nodes
-from tracegen.nemesis.inject import NEMESES
-from tracegen.scenario import Scenario
 
 BEGIN = 'name = "x"\nsays = "something"\nduration_s = 8.0\n'
 

@@ -7,9 +7,9 @@ from pathlib import Path
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tracegen.fault_spec import NEMESES, FaultSpec
-from tracegen.scenario import ClusterShape, Scenario, Workload
-from tracegen.schedule import OF_LINKS, plan
+from tracegen.core.fault_spec import NEMESES, FaultSpec
+from tracegen.core.scenario import ClusterShape, Scenario, Workload
+from tracegen.core.schedule import OF_LINKS, plan
 
 SEEDS = st.integers(0, 2**32)
 TARGETS = ("random", "next", "minority", "n2")

@@ -5,9 +5,9 @@ from typing import Final
 
 import pytest
 
-from tracegen import scenario as scenarios
+from tracegen.core import scenario as scenarios
 from tracegen.mutants import catalogue
-from tracegen.swarm.trial import try_seed
+from tracegen.search.swarm.trial import try_seed
 
 SHOWN_BY: Final = {name: scenario for name in catalogue.names() if (scenario := catalogue.find(name).shown_by)}
 SEEDS: Final = range(1, 17)
@@ -17,7 +17,7 @@ STRIPE_SEEDS: Final = range(1, 9)
 
 
 def area(mutant: str) -> str:
-    """The package that a mutant changes first, such as impl/node/archiving."""
+    """The package that a mutant changes first, such as impl/node/cache."""
     return "/".join(Path(catalogue.find(mutant).files[0]).parent.parts[:3])
 
 

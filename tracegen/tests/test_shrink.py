@@ -8,19 +8,19 @@ import msgspec
 import pytest
 from typer.testing import CliRunner
 
-from tracegen import scenario as scenarios
-from tracegen.archive.shape import NO_ARCHIVE, ArchiveShape, ModeRule
-from tracegen.backend.sim.session import simulate
-from tracegen.cli import app
-from tracegen.errors import HarnessError
-from tracegen.fault_spec import FaultSpec
-from tracegen.history import Operation
-from tracegen.places import RunPlaces
-from tracegen.scenario import ClusterShape, Scenario, SizeRange, Workload
-from tracegen.shrink.attempts import way
-from tracegen.shrink.passes import plainer_archive
-from tracegen.shrink.recorded import recorded, report_of
-from tracegen.shrink.shrinking import shrink, write
+from tracegen.backends.archive.shape import NO_ARCHIVE, ArchiveShape, ModeRule
+from tracegen.cli.main import app
+from tracegen.core import scenario as scenarios
+from tracegen.core.errors import HarnessError
+from tracegen.core.fault_spec import FaultSpec
+from tracegen.core.history import Operation
+from tracegen.core.run_paths import RunPlaces
+from tracegen.core.scenario import ClusterShape, Scenario, SizeRange, Workload
+from tracegen.search.shrink.attempts import way
+from tracegen.search.shrink.passes import plainer_archive
+from tracegen.search.shrink.recorded import recorded, report_of
+from tracegen.search.shrink.shrinking import shrink, write
+from tracegen.systems.amberio.sim.session import simulate
 from tracegen.systems.amberio.watch.findings import look
 
 pytestmark = pytest.mark.deep

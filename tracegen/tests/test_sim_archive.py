@@ -19,9 +19,9 @@ from impl.errors import (
     ArchiveThrottled,
     ArchiveUnavailable,
 )
-from tracegen.backend.sim.archive import Faults, SimBucket
-from tracegen.backend.sim.doors import SimClock, SimRandom
-from tracegen.backend.sim.loop import OWNER, SimLoop
+from tracegen.backends.sim.loop import OWNER, SimLoop
+from tracegen.systems.amberio.sim.archive import Faults, SimBucket
+from tracegen.systems.amberio.sim.environment import SimClock, SimRandom
 
 Result = TypeVar("Result")
 LIMITS = Limits(

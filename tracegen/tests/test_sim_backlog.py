@@ -8,11 +8,11 @@ from msgspec.structs import replace
 from impl.model import NO_BALLOT, Ballot
 from impl.protocol.acceptor import on_accept
 from impl.protocol.messages import Accept
-from tracegen.archive.shape import ArchiveShape
-from tracegen.backend.sim.incidents import run
-from tracegen.backend.sim.incidents.site import Incident, Site, until
-from tracegen.backend.sim.inside import Inside
-from tracegen.scenario import ClusterShape
+from tracegen.backends.archive.shape import ArchiveShape
+from tracegen.core.scenario import ClusterShape
+from tracegen.systems.amberio.sim.inside import Inside
+from tracegen.systems.amberio.targets.incidents import run
+from tracegen.systems.amberio.targets.incidents.site import Incident, Site, until
 
 
 @pytest.mark.parametrize("rank", [0, 2], ids=["at the node that ships", "at another replica"])

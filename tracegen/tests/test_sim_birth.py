@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from tracegen import scenario as scenarios
-from tracegen.backend.sim import cluster, session
-from tracegen.backend.sim.node import SimNode
-from tracegen.places import RunPlaces
+from tracegen.core import scenario as scenarios
+from tracegen.core.run_paths import RunPlaces
+from tracegen.systems.amberio.sim import cluster, session
+from tracegen.systems.amberio.sim.node import SimNode
 
 
 @pytest.mark.deep

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from tracegen.core.scenario import Scenario, find
 from tracegen.mutants import catalogue
-from tracegen.scenario import Scenario, find
-from tracegen.swarm.trial import try_seed
+from tracegen.search.swarm.trial import try_seed
 
 pytestmark = pytest.mark.deep
 SCENARIO = find("s3-encrypted")

@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.backend.sim.session import simulate
-from tracegen.fault_spec import FaultSpec
-from tracegen.places import RunPlaces
-from tracegen.scenario import ClusterShape, Scenario, Workload
+from tracegen.core.fault_spec import FaultSpec
+from tracegen.core.run_paths import RunPlaces
+from tracegen.core.scenario import ClusterShape, Scenario, Workload
+from tracegen.systems.amberio.sim.session import simulate
 
 pytestmark = pytest.mark.gate
 

@@ -14,16 +14,16 @@ from msgspec.structs import replace
 from impl.cluster import epochs
 from impl.errors import InvalidArgument, MembershipConflict, NoQuorum, OutcomeUnknown
 from impl.model import CONTROL_START, INLINE_BODY_BYTES_MAX, Head
-from impl.node.life.running import Running
-from impl.node.moving import driver, moves, transfer
-from impl.node.moving.changes import MembershipChange, NodeChange, PaceChange
-from impl.node.moving.register import PATH
+from impl.node.membership import driver, moves, transfer
+from impl.node.membership.changes import MembershipChange, NodeChange, PaceChange
+from impl.node.membership.register import PATH
+from impl.node.startup.running import Running
 from impl.protocol.change import Condition
 from impl.protocol.membership import Membership, finished
-from tracegen.backend.sim.cluster import SimCluster
-from tracegen.backend.sim.loop import SimLoop
-from tracegen.places import RunPlaces
-from tracegen.scenario import ClusterShape
+from tracegen.backends.sim.loop import SimLoop
+from tracegen.core.run_paths import RunPlaces
+from tracegen.core.scenario import ClusterShape
+from tracegen.systems.amberio.sim.cluster import SimCluster
 
 
 class Body:

@@ -6,16 +6,16 @@ from pathlib import Path
 
 import pytest
 
-from tracegen import scenario as scenarios
-from tracegen.archive.shape import ArchiveShape
-from tracegen.backend.choice import check_backend
-from tracegen.backend.sim.session import simulate
-from tracegen.disk.power import NEMESES as POWERED
-from tracegen.errors import HarnessError
-from tracegen.fault_spec import ARCHIVE_NEMESES, CONTAINER_NEMESES, MACHINE_NEMESES, NEMESES, FaultSpec
-from tracegen.places import RunPlaces
-from tracegen.report import RunReport
-from tracegen.scenario import ClusterShape, Scenario, SizeRange, Workload
+from tracegen.backends.archive.shape import ArchiveShape
+from tracegen.backends.choice import check_backend
+from tracegen.backends.disk.power import NEMESES as POWERED
+from tracegen.core import scenario as scenarios
+from tracegen.core.errors import HarnessError
+from tracegen.core.fault_spec import ARCHIVE_NEMESES, CONTAINER_NEMESES, MACHINE_NEMESES, NEMESES, FaultSpec
+from tracegen.core.run_paths import RunPlaces
+from tracegen.core.scenario import ClusterShape, Scenario, SizeRange, Workload
+from tracegen.runner.report import RunReport
+from tracegen.systems.amberio.sim.session import simulate
 from tracegen.systems.amberio.watch import register
 from tracegen.systems.amberio.watch.findings import look
 
@@ -89,7 +89,7 @@ def test_a_node_that_is_no_replica_reports_a_lost_disk_too(node: str, tmp_path: 
 
 
 def test_no_copy_is_put_back_that_is_younger_than_the_server_can_tell(tmp_path: Path) -> None:
-    """docs/backup.md states the minimum age."""
+    """docs/operate/backup.md states the minimum age."""
     fresh = FaultSpec("disk_restored", at_s=1.0, for_s=0.1, target="n2")
     report = simulated(tmp_path / "run", fresh)
     assert len(report.inadequate) == 1 and report.problems == []

@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
-from tracegen import scenario as scenarios
-from tracegen.backend.sim import session
-from tracegen.backend.sim.cluster import SimCluster
-from tracegen.places import RunPlaces
-from tracegen.swarm.trial import Outcome, try_seed
+from tracegen.core import scenario as scenarios
+from tracegen.core.run_paths import RunPlaces
+from tracegen.search.swarm.trial import Outcome, try_seed
+from tracegen.systems.amberio.sim import session
+from tracegen.systems.amberio.sim.cluster import SimCluster
 
 pytestmark = pytest.mark.deep
 

@@ -9,11 +9,11 @@ from typing import Final
 
 import pytest
 
-from tracegen.backend.sim.session import simulate
-from tracegen.places import RunPlaces
-from tracegen.swarm.draw import draw
-from tracegen.swarm.draw_glitches import SEEDS as GLITCHES
-from tracegen.swarm.draw_glitches import draw_with_glitches
+from tracegen.core.run_paths import RunPlaces
+from tracegen.search.swarm.draw import draw
+from tracegen.search.swarm.draw_glitches import SEEDS as GLITCHES
+from tracegen.search.swarm.draw_glitches import draw_with_glitches
+from tracegen.systems.amberio.sim.session import simulate
 
 pytestmark = pytest.mark.gate
 

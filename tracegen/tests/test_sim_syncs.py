@@ -5,7 +5,7 @@ import random
 import apsw
 import pytest
 
-from tracegen.backend.sim.vfs import SimDisk
+from tracegen.backends.sim.vfs import SimDisk
 
 NAME = "file"
 LOST, KEPT = b"L" * 8, b"K" * 8

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tracegen.backend.sim.loop import SimLoop
+from tracegen.backends.sim.loop import SimLoop
 
 seconds = st.floats(0, 1)
 

@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.backend.choice import check_backend
-from tracegen.backend.sim.session import simulate
-from tracegen.backend.sim.small_limits import SMALL, draw_small, limits_of
-from tracegen.errors import HarnessError
-from tracegen.places import RunPlaces
-from tracegen.scenario import find
-from tracegen.swarm.corners import EVERY, corners, scenario_of
+from tracegen.backends.choice import check_backend
+from tracegen.core.errors import HarnessError
+from tracegen.core.run_paths import RunPlaces
+from tracegen.core.scenario import find
+from tracegen.search.swarm.corners import EVERY, corners, scenario_of
+from tracegen.systems.amberio.sim.session import simulate
+from tracegen.systems.amberio.sim.small_limits import SMALL, draw_small, limits_of
 
 PARTS = ("impl.model", "PART_BYTES")
 

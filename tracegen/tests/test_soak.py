@@ -14,12 +14,12 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from tracegen import scenario as scenarios
-from tracegen.backend.choice import BACKENDS, can_do
-from tracegen.cli import app
-from tracegen.soak.draw import MUTANTS, draw, may_meet
-from tracegen.soak.soaking import Soaked, _one
-from tracegen.writing import to_toml
+from tracegen.backends.choice import BACKENDS, can_do
+from tracegen.cli.main import app
+from tracegen.core import scenario as scenarios
+from tracegen.core.writing import to_toml
+from tracegen.search.soak.draw import MUTANTS, draw, may_meet
+from tracegen.search.soak.soaking import Soaked, _one
 
 pytestmark = pytest.mark.deep
 

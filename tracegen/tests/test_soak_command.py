@@ -13,11 +13,11 @@ import pytest
 from typer.testing import CliRunner
 
 from impl.tests.waiting import run_in_idle_time
-from tracegen.checking import Checked, Verdict
-from tracegen.cli import app
-from tracegen.errors import HarnessError
-from tracegen.places import RunPlaces
-from tracegen.soak import soaking
+from tracegen.cli.main import app
+from tracegen.core.errors import HarnessError
+from tracegen.core.run_paths import RunPlaces
+from tracegen.runner.checking import Checked, Verdict
+from tracegen.search.soak import soaking
 
 pytestmark = pytest.mark.gate
 

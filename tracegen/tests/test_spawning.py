@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from tracegen.backend.spawning import free_ports
+from tracegen.backends.spawning import free_ports
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="abstract sockets are Linux's")
 
@@ -14,7 +14,7 @@ pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="abstract socket
 def test_a_port_that_nothing_listens_on_yet_is_not_given_to_another_process(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(random.SystemRandom, "shuffle", lambda *_: None)  # both try the same ports first
     program = (
-        "import random; from tracegen.backend.spawning import free_ports; "
+        "import random; from tracegen.backends.spawning import free_ports; "
         "random.SystemRandom.shuffle = lambda *_: None; print(*free_ports(3))"
     )
     ours = free_ports(3)

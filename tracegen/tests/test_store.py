@@ -6,8 +6,8 @@ from typing import Final
 import pytest
 from typer.testing import CliRunner
 
-from tracegen.cli import app
-from tracegen.swarm.store_command import try_seeds
+from tracegen.cli.main import app
+from tracegen.search.swarm.store_command import try_seeds
 
 CAUGHT: Final = (
     *("caught-up-cache", "cold-step-on-old", "collect-reused-part", "deletions-lacking-on-no-disk", "floor-of-a-slot"),

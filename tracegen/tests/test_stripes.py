@@ -6,9 +6,9 @@ from typing import Final
 import pytest
 
 from checker.verify import Options, verify
-from tracegen import scenario as scenarios
+from tracegen.core import scenario as scenarios
 from tracegen.mutants import catalogue
-from tracegen.swarm.trial import try_seed
+from tracegen.search.swarm.trial import try_seed
 
 SCENARIOS: Final = [name for name in scenarios.names() if name.startswith("stripes-")]
 SEEDS: Final = range(1, 9)

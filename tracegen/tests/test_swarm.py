@@ -11,12 +11,12 @@ import msgspec
 import pytest
 from typer.testing import CliRunner
 
-from tracegen.checking import Checked, Verdict
-from tracegen.cli import app
-from tracegen.errors import HarnessError
-from tracegen.swarm import command, trial
-from tracegen.swarm.pool import try_seeds
-from tracegen.swarm.trial import Outcome, try_seed
+from tracegen.cli.main import app
+from tracegen.core.errors import HarnessError
+from tracegen.runner.checking import Checked, Verdict
+from tracegen.search.swarm import command, trial
+from tracegen.search.swarm.pool import try_seeds
+from tracegen.search.swarm.trial import Outcome, try_seed
 
 WAIT_S = 30.0
 

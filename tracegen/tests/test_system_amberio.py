@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.errors import HarnessError
-from tracegen.places import RunPlaces
+from tracegen.core.errors import HarnessError
+from tracegen.core.run_paths import RunPlaces
 from tracegen.systems.loading import load
 from tracegen.systems.run import Settings, run_system
 

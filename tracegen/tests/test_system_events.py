@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.places import RunPlaces
+from tracegen.core.run_paths import RunPlaces
 from tracegen.systems.command import TOY
 from tracegen.systems.loading import load
 from tracegen.systems.run import Settings, run_system

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from tracegen.core.system import Address
 from tracegen.systems import templates
 from tracegen.systems.calling import call
 from tracegen.systems.command import TOY
-from tracegen.systems.plugin import Address
 from tracegen.tests.small_s3 import Response
 from tracegen.tests.small_s3_server import serving
 from tracegen.tests.test_systems import IMPORTS, tracegen

@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from checker.consistency import read_history
-from tracegen.places import RunPlaces
+from checker.history import read_history
+from tracegen.core.run_paths import RunPlaces
+from tracegen.core.system import Call, Client, Node, Refused, System
 from tracegen.systems import load, workloads
 from tracegen.systems.control import Control
-from tracegen.systems.plugin import Call, Client, Node, Refused, System
 from tracegen.systems.run import Settings, SystemVerdict, run_system
 from tracegen.systems.workloads import WORKLOADS
 

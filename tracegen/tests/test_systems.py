@@ -10,8 +10,8 @@ from xml.etree import ElementTree
 import pytest
 from typer.testing import CliRunner, Result
 
-from checker.consistency import read_history
-from tracegen.cli import app
+from checker.history import read_history
+from tracegen.cli.main import app
 from tracegen.systems.command import TOY
 from tracegen.systems.declared import Declaration
 from tracegen.systems.faults import KINDS
@@ -22,7 +22,7 @@ pytestmark = pytest.mark.gate
 
 ROOT = Path(__file__).parents[2]
 TOY_TOML = (TOY / "system.toml").read_text()
-IMPORTS = "from tracegen.systems.plugin import *\nfrom tracegen.systems.toy.system import *\n"
+IMPORTS = "from tracegen.core.system import *\nfrom tracegen.systems.toy.system import *\n"
 
 
 @pytest.fixture(autouse=True)
@@ -175,5 +175,5 @@ def test_a_mistake_in_a_plugin_is_explained(file: str, content: str, message: st
 
 
 def test_the_manual_names_every_fault_workload_and_key() -> None:
-    manual = (ROOT / "docs/systems.md").read_text()
+    manual = (ROOT / "docs/verify/systems.md").read_text()
     assert [name for name in (*KINDS, *WORKLOADS, *Declaration.__struct_fields__) if f"`{name}`" not in manual] == []

@@ -7,15 +7,15 @@ from typing import cast
 
 import pytest
 
-from tracegen.backend.face import Cluster, Crossing, NodeState
-from tracegen.backend.proxy import LoopbackWire
-from tracegen.backend.sim.loop import SimLoop
-from tracegen.fault_spec import FaultSpec
-from tracegen.history import Recorder, RunClock
-from tracegen.nemesis.inject import Injection, inject
-from tracegen.scenario import ClusterShape, Scenario, Workload
-from tracegen.schedule import plan
-from tracegen.timetable import WAIT_S_MAX, ElasticTimetable
+from tracegen.backends.proxy import LoopbackWire
+from tracegen.backends.sim.loop import SimLoop
+from tracegen.core.cluster import Cluster, Crossing, NodeState
+from tracegen.core.fault_spec import FaultSpec
+from tracegen.core.history import Recorder, RunClock
+from tracegen.core.scenario import ClusterShape, Scenario, Workload
+from tracegen.core.schedule import plan
+from tracegen.core.timetable import WAIT_S_MAX, ElasticTimetable
+from tracegen.faults.inject import Injection, inject
 
 RESTART_S, CONNECT_S = 10.0, 2.0
 KILL = FaultSpec("kill", at_s=1.0, for_s=1.0, target="n1")

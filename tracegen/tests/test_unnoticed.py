@@ -4,13 +4,13 @@ from pathlib import Path
 
 import pytest
 
-from tracegen.backend.sim.session import simulate
-from tracegen.history import Operation
-from tracegen.nemesis.inject import Injection
-from tracegen.places import RunPlaces
-from tracegen.swarm.hunt import hunt
-from tracegen.swarm.patience import EVERY, hanging
-from tracegen.unnoticed import noticed
+from tracegen.core.history import Operation
+from tracegen.core.run_paths import RunPlaces
+from tracegen.faults.inject import Injection
+from tracegen.search.swarm.hunt import hunt
+from tracegen.search.swarm.patience import EVERY, hanging
+from tracegen.systems.amberio.sim.session import simulate
+from tracegen.systems.amberio.unnoticed import noticed
 
 pytestmark = pytest.mark.gate
 

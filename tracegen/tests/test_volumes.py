@@ -6,11 +6,11 @@ import pytest
 from typer.testing import CliRunner
 
 from checker.verify import Options, verify
-from tracegen.backend.sim.volumes import simulate_volume
-from tracegen.cli import app
+from tracegen.cli.main import app
+from tracegen.core.run_paths import RunPlaces
 from tracegen.mutants import catalogue
-from tracegen.places import RunPlaces
-from tracegen.swarm.volumes_command import MUTANTS
+from tracegen.search.swarm.volumes_command import MUTANTS
+from tracegen.systems.amberio.targets.volumes import simulate_volume
 
 
 @pytest.mark.parametrize("name", MUTANTS)

@@ -6,15 +6,15 @@ from pathlib import Path
 
 import pytest
 
-from checker import manifest as manifests
-from checker import tlc
-from checker.load import load
-from checker.order import linear_extension
-from checker.replay import Replay
-from checker.split import by_key
-from tracegen import scenario as scenarios
-from tracegen.backend.sim.session import simulate
-from tracegen.places import RunPlaces
+from checker.replay.replay import Replay
+from checker.tla import tlc
+from checker.trace import manifest as manifests
+from checker.trace.load import load
+from checker.trace.order import linear_extension
+from checker.trace.split import by_key
+from tracegen.core import scenario as scenarios
+from tracegen.core.run_paths import RunPlaces
+from tracegen.systems.amberio.sim.session import simulate
 from tracegen.systems.amberio.watch import events, register
 from tracegen.tests.corruption import ComposedRun, Line, can_be_ordered, corrupted, stories
 

@@ -8,12 +8,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tracegen import scenario as scenarios
-from tracegen.archive.shape import MODES, NO_ARCHIVE, ArchiveShape, ModeRule
-from tracegen.fault_spec import FaultSpec
-from tracegen.operations import COPIES, KINDS_OF, LISTS, OF_VERSIONS, REPLAYS, WITH_BODY, WRITES, Listed
-from tracegen.scenario import VERSIONING, ClusterShape, Scenario, SizeRange, Workload
-from tracegen.writing import to_toml
+from tracegen.backends.archive.shape import MODES, NO_ARCHIVE, ArchiveShape, ModeRule
+from tracegen.core import scenario as scenarios
+from tracegen.core.fault_spec import FaultSpec
+from tracegen.core.scenario import VERSIONING, ClusterShape, Scenario, SizeRange, Workload
+from tracegen.core.writing import to_toml
+from tracegen.systems.amberio.operations import COPIES, KINDS_OF, LISTS, OF_VERSIONS, REPLAYS, WITH_BODY, WRITES, Listed
 
 PATH = Path("x.toml")
 NODES = ("n1", "n2", "n3", "n4", "n5")

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from checker.history.archive import ArchiveEvent, Arrival
+from checker.history.amberio.archive import ArchiveEvent, Arrival
 from checker.run_file import RunFile
 from checker.tests.rules.records import Records
 from checker.tests.test_history_archive import ALL, FIRST, KEYS, SECOND, THIRD, delete, doubt, put

@@ -4,7 +4,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from checker.operations import ListedVersion, Operation
+from checker.history.amberio.operations import ListedVersion, Operation
 from checker.run_file import ArchiveKeys, RunFile
 from checker.tests.honest_register import PATH, etag_of
 from checker.tests.rules.records import Line, Records

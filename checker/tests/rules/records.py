@@ -8,13 +8,13 @@ from typing import Any
 
 import msgspec
 
-from checker import consistency
-from checker.history import models
-from checker.history.archive import RECORD, Arrival
-from checker.load import TraceFile, Traces
-from checker.operations import HISTORY, Operation
+from checker import history
+from checker.history.amberio import models
+from checker.history.amberio.archive import RECORD, Arrival
+from checker.history.amberio.operations import HISTORY, Operation
 from checker.run_file import RunFile
 from checker.tests.test_history import REGISTER
+from checker.trace.load import TraceFile, Traces
 
 Line = dict[str, Any]
 Judge = Callable[[], list[str]]
@@ -50,7 +50,7 @@ class Records:
 class RegisterRecords:
     """A history for the model `register`, which needs no other record."""
 
-    operations: Sequence[consistency.Operation]
+    operations: Sequence[history.Operation]
 
     def judge_in(self, folder: Path) -> Judge:
         """Write the history to this folder."""

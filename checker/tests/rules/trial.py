@@ -10,7 +10,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from checker import history, run_file
+from checker import run_file
+from checker.history import amberio as history
 from checker.tests.rules import arrivals, histories, joins
 from checker.tests.rules.records import Judge, Records, RegisterRecords
 from checker.tests.rules.weakening import weakenings

@@ -8,7 +8,7 @@ from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
 from impl import metrics
-from impl.doors import Clock
+from impl.environment import Clock
 
 SAMPLE_EVERY: Final = 61
 """A prime, so that a client that repeats a few requests has each of them sampled."""

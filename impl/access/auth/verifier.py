@@ -30,7 +30,7 @@ from impl.access.errors import (
 )
 from impl.access.iam.directory import Directory
 from impl.access.policy_conditions import Signature
-from impl.doors import RealClock
+from impl.environment import RealClock
 
 SKEW_S: Final = 15 * 60
 REST_SERVICES: Final = ("execute-api", "glue", "s3tables")

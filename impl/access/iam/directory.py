@@ -19,7 +19,7 @@ from impl.access.iam.sessions import Reference, Session, SessionPolicies, Tempor
 from impl.access.iam.store import START, AccountStore, Registers
 from impl.access.policy import parse_identity
 from impl.access.principal import NOBODY
-from impl.doors import Clock, Random
+from impl.environment import Clock, Random
 from impl.keys.cluster_keys import ClusterKeys
 
 E = TypeVar("E", bound=Entity)

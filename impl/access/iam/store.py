@@ -17,7 +17,7 @@ from impl.access.arns import account_id
 from impl.access.iam.account import Account, Changes
 from impl.access.iam.errors import InvalidInput, LimitExceeded
 from impl.access.iam.records import AnyRecord
-from impl.doors import Random
+from impl.environment import Random
 from impl.errors import InternalError
 from impl.keys import cluster_keys
 from impl.model import CONTROL_START, Head, Stored

@@ -125,7 +125,7 @@ def condition(name: str, key: str, values: Sequence[str], with_variables: bool) 
 def known_key(name: str) -> Key:
     """The condition key with this name. Raises MalformedPolicy."""
     if (key := find(name)) is None:
-        raise MalformedPolicy(f"Policy has an invalid condition key: {name[:80]}; see docs/condition-keys.md")
+        raise MalformedPolicy(f"Policy has an invalid condition key: {name[:80]}; see docs/reference/condition-keys.md")
     return key
 
 

@@ -1,1 +1,1 @@
-"""The admin API, under /_admin/v1: JSON for operators, the `amberio` command and the console (docs/admin.md)."""
+"""The admin API, under /_admin/v1: JSON for operators, the `amberio` command and the console (docs/operate/admin.md)."""

@@ -8,12 +8,12 @@ from urllib.parse import unquote
 
 import msgspec
 
-from impl.admin.audit_log import AuditEvent, AuditLog, AuditQuery, Kind, newest
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import Relay
 from impl.api.http.exchange import Answer, ErrorBody, Request
 from impl.cluster.secret import PROOF
-from impl.doors import Clock
+from impl.environment import Clock
+from impl.services.admin.audit_log import AuditEvent, AuditLog, AuditQuery, Kind, newest
 
 TEXT_CHARACTERS_MAX: Final = 1200
 _ONLY_READS: Final = re.compile(

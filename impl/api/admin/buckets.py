@@ -10,10 +10,10 @@ from impl.access.bucket import START, Bucket, Quota, Versioning
 from impl.api import arguments
 from impl.api.admin.endpoints import endpoint
 from impl.api.bucket_registers import change_bucket, read_bucket
-from impl.api.node_face import ObjectNode
 from impl.api.quotas import Quotas, Usage
-from impl.doors import Random
+from impl.environment import Random
 from impl.errors import NeverWritten
+from impl.node.interface import ObjectNode
 
 PAGE: Final = 100
 

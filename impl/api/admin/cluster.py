@@ -13,10 +13,10 @@ from impl.api.admin.nodes import NodesAdmin
 from impl.api.admin.relay import OfNode, Relay
 from impl.api.admin.reports import ClusterStatus, Moving, NodeReport, NodeStatus, count_slots, status_of
 from impl.api.http.exchange import UNKNOWN_LENGTH, Answer
-from impl.api.node_face import Node
-from impl.doors import Clock
+from impl.environment import Clock
 from impl.model import ReplicaSet
-from impl.node.moving.calls import Progress
+from impl.node.interface import Node
+from impl.node.membership.calls import Progress
 
 EVERY_S: Final = 2.0
 EVENTS_MAX: Final = 15

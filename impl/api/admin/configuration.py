@@ -21,14 +21,14 @@ from impl.api.admin.endpoints import endpoint
 from impl.api.bucket_registers import TRIES_MAX, write_bucket
 from impl.api.http.body import WholeBody
 from impl.api.http.exchange import Request
-from impl.api.node_face import ObjectNode
 from impl.api.stores import is_hidden, require_all_logs, walk_stores
 from impl.api.walking import walk
-from impl.doors import Random
+from impl.environment import Random
 from impl.errors import BadSeal, Conflict, InvalidArgument, KeyUnavailable
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import key_ids_in
 from impl.model import BUCKETS_START, Attributes, Head
+from impl.node.interface import ObjectNode
 from impl.protocol.change import Condition
 
 STARTS: Final = (accounts.START, limits.REGISTER, BUCKETS_START)

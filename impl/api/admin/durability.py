@@ -1,4 +1,4 @@
-"""Reports of durability (docs/membership.md): the ledger's pass over all registers, the log tier, and the keys."""
+"""Reports of durability (docs/operate/membership.md): the ledger's pass over all registers, the log tier, and the keys."""
 
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
@@ -7,17 +7,17 @@ import msgspec
 
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import OfNode
-from impl.api.encryption.envelope import envelope_of
-from impl.api.encryption.sealed import sealed_in, walk_sealed
-from impl.api.encryption.service import Encryption
-from impl.api.node_face import ObjectNode
 from impl.api.stores import require_all_logs
 from impl.errors import AmberioError, KeyUnavailable, NeverWritten
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import key_ids_in
-from impl.node.moving.kinds import Tallies, Tally
-from impl.node.moving.ledger import Durability, Entry, Survives, tally
-from impl.node.moving.moves import Moves
+from impl.node.interface import ObjectNode
+from impl.node.membership.kinds import Tallies, Tally
+from impl.node.membership.ledger import Durability, Entry, Survives, tally
+from impl.node.membership.moves import Moves
+from impl.services.encryption.envelope import envelope_of
+from impl.services.encryption.sealed import sealed_in, walk_sealed
+from impl.services.encryption.service import Encryption
 
 if TYPE_CHECKING:
     from impl.logtier.service import LogService

@@ -5,9 +5,9 @@ from typing import Literal
 import msgspec
 
 from impl.api.admin.endpoints import endpoint
-from impl.api.encryption.rotation import Rotation
-from impl.doors import Clock
+from impl.environment import Clock
 from impl.keys.cluster_keys import State, Use
+from impl.services.encryption.rotation import Rotation
 
 ShownState = State | Literal["unused", "needed for history"]
 

@@ -7,7 +7,7 @@ import msgspec
 from impl.access.authorizer import decide
 from impl.api.admin.endpoints import endpoint
 from impl.api.http.exchange import Request
-from impl.doors import Clock
+from impl.environment import Clock
 
 
 class IdentityQuery(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -8,10 +8,10 @@ from msgspec.structs import replace
 from impl.access.bucket import Bucket
 from impl.api.admin.endpoints import endpoint
 from impl.api.s3.bucket.buckets import Buckets
-from impl.api.s3.jobs.lifecycle import Lifecycle
 from impl.api.s3.wire.errors import NoSuchLifecycleConfiguration
 from impl.api.versions import spelled
-from impl.rules.lifecycle import Action, LifecycleConfiguration
+from impl.services.jobs.lifecycle import Lifecycle
+from impl.services.rules.lifecycle import Action, LifecycleConfiguration
 
 UPLOADS_MAX: Final = 10_000
 _NEEDS: Final = ("s3:GetLifecycleConfiguration", "s3:ListBucketVersions", "s3:ListBucketMultipartUploads")

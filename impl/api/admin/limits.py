@@ -19,14 +19,14 @@ from impl.access.arns import account_id
 from impl.access.credentials import Identity
 from impl.access.errors import InvalidAccessKeyId
 from impl.access.iam.directory import Directory
-from impl.admin.rate_limits import RateLimit, RateLimiter
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import OfNode, Relay
-from impl.api.node_face import ObjectNode
-from impl.doors import Clock
+from impl.environment import Clock
 from impl.errors import AmberioError, Conflict, NeverWritten, RateLimited, TooLarge
 from impl.model import CONTROL_START, INLINE_BODY_BYTES_MAX, Head
+from impl.node.interface import ObjectNode
 from impl.protocol.change import Condition
+from impl.services.admin.rate_limits import RateLimit, RateLimiter
 
 REGISTER: Final = CONTROL_START + "rate-limits"
 REFRESH_S: Final = 30.0

@@ -7,14 +7,14 @@ import msgspec
 
 from impl.access.bucket import of_head, path_of
 from impl.api.admin.endpoints import endpoint
-from impl.api.encryption.rotation import Rotation
-from impl.api.node_face import ObjectNode
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.walking import PAGE
 from impl.errors import InvalidArgument, NeverWritten
 from impl.logtier.reports import DrillReport, LogStatus, Rehydrated, Restored
 from impl.model import LOGS_START
+from impl.node.interface import ObjectNode
 from impl.protocol.change import NO_CONDITION
+from impl.services.encryption.rotation import Rotation
 
 if TYPE_CHECKING:
     from impl.logtier.service import LogService
@@ -98,7 +98,7 @@ class LogAdmin:
 
     def _log(self) -> "LogService":
         if self._service is None:
-            raise InvalidArgument("this cluster has no log; see log.backend in docs/log-tier.md")
+            raise InvalidArgument("this cluster has no log; see log.backend in docs/operate/log-tier.md")
         return self._service
 
     async def _check_owner(self, name: str, at: int) -> None:

@@ -1,4 +1,4 @@
-"""Changes of membership and their progress (docs/membership.md)."""
+"""Changes of membership and their progress (docs/operate/membership.md)."""
 
 from collections import Counter
 from contextlib import suppress
@@ -7,9 +7,9 @@ import msgspec
 
 from impl.api.admin.endpoints import endpoint
 from impl.errors import AmberioError
-from impl.node.moving.calls import Progress
-from impl.node.moving.changes import MembershipChange, PaceChange, Plan
-from impl.node.moving.moves import Moves
+from impl.node.membership.calls import Progress
+from impl.node.membership.changes import MembershipChange, PaceChange, Plan
+from impl.node.membership.moves import Moves
 from impl.protocol.membership import Member, Pace
 
 

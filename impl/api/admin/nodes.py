@@ -11,10 +11,10 @@ from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import OfNode
 from impl.api.admin.reports import ArchiveLag, DiskReport, Figures, Healing, NodeReport
 from impl.api.membership import Drainable
-from impl.api.node_face import Healer, Node
 from impl.config.settings import Settings
-from impl.doors import Clock
+from impl.environment import Clock
 from impl.errors import AmberioError, InvalidArgument
+from impl.node.interface import Healer, Node
 
 
 class Reloaded(msgspec.Struct, frozen=True):

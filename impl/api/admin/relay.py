@@ -12,9 +12,9 @@ import msgspec
 from impl.api.http.exchange import Answer, Operation, Request, json_answer
 from impl.api.http.routes import Route
 from impl.api.internal import PREFIX
-from impl.api.node_face import Node
 from impl.api.nodes_only import NodesOnly
 from impl.errors import AmberioError, InvalidArgument, NeverWritten, PeerError
+from impl.node.interface import Node
 
 RELAY: Final = PREFIX + "/admin"
 Send = Callable[[str, bytes], Awaitable[bytes]]

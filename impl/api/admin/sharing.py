@@ -9,12 +9,12 @@ from msgspec.structs import replace
 
 from impl.api.admin.endpoints import endpoint
 from impl.api.http.exchange import Request
-from impl.api.iceberg.catalog.entries import checked, dotted
-from impl.api.iceberg.catalog.files import SCHEME
 from impl.api.iceberg.errors import AlreadyExists
 from impl.api.iceberg.operations.call import origin_of
 from impl.api.sharing.registry import NAME_CHARS_MAX, Recipient, Registry, Share, SharedTable, Token, digest_of, source
 from impl.errors import InvalidArgument, NeverWritten
+from impl.services.catalog.entries import checked, dotted
+from impl.services.catalog.files import SCHEME
 
 SHARES: Final = "/delta-sharing/shares"
 RECIPIENTS: Final = "/delta-sharing/recipients"

@@ -8,13 +8,13 @@ from typing import Annotated, Final
 
 import msgspec
 
-from impl.admin.snapshot import Sizes, TraceName, read_piece
-from impl.admin.verification import REPORT, Verdict, verify
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import OfNode, Relay
 from impl.config.settings import TraceSettings
-from impl.doors import Clock
+from impl.environment import Clock
 from impl.errors import InvalidArgument, NeverWritten, PeerError
+from impl.services.admin.snapshot import Sizes, TraceName, read_piece
+from impl.services.admin.verification import REPORT, Verdict, verify
 
 CHECKED_BYTES_MAX: Final = 512 * 1024 * 1024
 """The most traces that a node checks itself: the checker takes memory and temporary space beside it."""

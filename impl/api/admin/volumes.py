@@ -1,4 +1,4 @@
-"""Block volumes and their snapshots (impl/volumes)."""
+"""Block volumes and their snapshots (impl/services/volumes)."""
 
 from typing import Annotated, Final
 
@@ -7,14 +7,14 @@ import msgspec
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import Relay
 from impl.api.block.service import VolumeService
-from impl.volumes import deltas
-from impl.volumes.catalog import Qos, Snapshot, Volume
-from impl.volumes.collector import Collected
-from impl.volumes.log import cleaning
-from impl.volumes.log.journal import Journal
-from impl.volumes.log.objects import EMPTY, Objects
-from impl.volumes.log.store import each
-from impl.volumes.log.tree import Tree
+from impl.services.volumes import deltas
+from impl.services.volumes.catalog import Qos, Snapshot, Volume
+from impl.services.volumes.collector import Collected
+from impl.services.volumes.log import cleaning
+from impl.services.volumes.log.journal import Journal
+from impl.services.volumes.log.objects import EMPTY, Objects
+from impl.services.volumes.log.store import each
+from impl.services.volumes.log.tree import Tree
 
 _SNAPSHOT: Final = "/volumes/{volume}/snapshots/{snapshot}"
 Host = Annotated[str, msgspec.Meta(pattern="^(anonymous$|(tls|chap|nvme):.)", max_length=256)]

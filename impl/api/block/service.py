@@ -8,20 +8,20 @@ import msgspec
 from prometheus_client import Metric, registry
 
 from impl import metrics
-from impl.api.node_face import ObjectNode
 from impl.background import BackgroundTask, every
 from impl.config.volumes import VolumeSettings
-from impl.doors import Clock, Random
+from impl.environment import Clock, Random
 from impl.errors import AmberioError, DiskFull
 from impl.model import INLINE_BODY_BYTES_MAX, Stored
+from impl.node.interface import ObjectNode
 from impl.protocol.change import NO_CONDITION, Condition
-from impl.volumes.catalog import Catalog, Holder
-from impl.volumes.collector import Collector
-from impl.volumes.gateway import LOOK_EVERY_S, Gateway
-from impl.volumes.log.objects import Backing
-from impl.volumes.log.store import Found
-from impl.volumes.log.trace import Trace
-from impl.volumes.operations import Operations
+from impl.services.volumes.catalog import Catalog, Holder
+from impl.services.volumes.collector import Collector
+from impl.services.volumes.gateway import LOOK_EVERY_S, Gateway
+from impl.services.volumes.log.objects import Backing
+from impl.services.volumes.log.store import Found
+from impl.services.volumes.log.trace import Trace
+from impl.services.volumes.operations import Operations
 
 RETRY_S: Final = 0.1
 PAGE: Final = 1000

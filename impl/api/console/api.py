@@ -9,7 +9,7 @@ import xxhash
 
 from impl.api.http.exchange import Answer, Operation, Request
 from impl.api.http.routes import Route
-from impl.doors import Clock, Random
+from impl.environment import Clock, Random
 from impl.errors import NoSuchRoute
 
 if TYPE_CHECKING:

@@ -19,7 +19,7 @@ from impl.api.grpc.statuses import Refused
 from impl.api.http.edge import Edge
 from impl.api.http.in_progress import InProgress
 from impl.api.http.routes import Route
-from impl.api.s3.wire.error_answers import answer
+from impl.api.s3.wire.error_responses import answer
 from impl.client import CLIENT, is_account
 from impl.config.settings import GrpcSettings
 from impl.errors import AmberioError

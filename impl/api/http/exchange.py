@@ -15,10 +15,10 @@ from impl.access.credentials import ANONYMOUS, Identity
 from impl.access.denials import Denied
 from impl.access.policy_conditions import Connection, Context, RequestProperties, Signature
 from impl.api.http.body import BodyStream
-from impl.api.node_face import Written
 from impl.client import ARRIVAL, CLIENT_REQUEST, Arrival, ClientRequest, is_account
 from impl.errors import AmberioError, InternalError, MethodNotAllowed, TooLarge
 from impl.host.printable import printable, printable_json
+from impl.node.interface import Written
 from impl.request_scope import reserve
 
 HeaderPairs = tuple[tuple[str, str], ...]
@@ -215,7 +215,7 @@ class ErrorBody(msgspec.Struct, frozen=True):
 
 
 def error_answer(error: AmberioError, request_id: str, headers: HeaderPairs = ()) -> Answer:
-    """The standard error answer (docs/native-api.md), built from the class attributes of the error."""
+    """The standard error answer (docs/reference/native-api.md), built from the class attributes of the error."""
     if error.outcome is not None:
         headers += (("x-amberio-outcome", error.outcome),)
     if error.retry_after_s is not None:

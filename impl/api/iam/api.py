@@ -21,10 +21,10 @@ from impl.api.iam import entities, sts, tenants
 from impl.api.iam.call import Call
 from impl.api.iam.operations import ROWS, check_not_narrowed, perform
 from impl.api.iam.wire import Parameters, Result, as_json, as_xml
-from impl.api.node_face import ObjectNode
 from impl.api.s3.path_queues import PathQueues
-from impl.api.s3.wire import error_answers
+from impl.api.s3.wire import error_responses
 from impl.errors import AmberioError, Overloaded
+from impl.node.interface import ObjectNode
 from impl.request_scope import parsed
 
 BODY_BYTES_MAX: Final = 256 * 1024
@@ -160,7 +160,7 @@ def _answer(request: Request, status: int, body: bytes, headers: HeaderPairs = (
 def _refusal(request: Request, name: str, error: AmberioError) -> Answer:
     if isinstance(error, InvalidAccessKeyId | InvalidToken):
         error = InvalidClientTokenId("The security token included in the request is invalid.")
-    reply = error_answers.answer(error)
+    reply = error_responses.answer(error)
     request.error_code = reply.code
     fault = {"Type": "Sender" if reply.status < 500 else "Receiver", "Code": reply.code, "Message": reply.message}
     whole = {"Error": fault, "RequestId": request.request_id}

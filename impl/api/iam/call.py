@@ -16,7 +16,7 @@ from impl.access.iam.records import Entity, ManagedPolicy, PolicyHolder, Provide
 from impl.access.policy import Policy, parse_identity
 from impl.access.policy_conditions import Context, RequestProperties, of_requested_tags, of_tags
 from impl.api.iam.wire import Parameters, Result
-from impl.doors import Random
+from impl.environment import Random
 
 E = TypeVar("E", bound=Entity)
 T = TypeVar("T")

@@ -1,6 +1,6 @@
 """The actions of IAM, one row each: the right that it needs, and its handler. Pure.
 
-Routing, access control, `docs/iam-actions.md` and the search for escalations all read these rows.
+Routing, access control, `docs/reference/iam-actions.md` and the search for escalations all read these rows.
 """
 
 from collections.abc import Callable

@@ -18,7 +18,7 @@ from impl.access.policy_conditions import Context
 from impl.access.settings import is_secure
 from impl.api.iam.call import provider_name
 from impl.api.iam.session_attributes import SessionAttributes
-from impl.doors import Clock
+from impl.environment import Clock
 
 ALGORITHMS: Final = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA")
 """Only asymmetric ones: with HMAC, the issuer's public key would do as the secret."""

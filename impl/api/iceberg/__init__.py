@@ -1,4 +1,4 @@
-"""The Iceberg REST catalog (docs/iceberg.md). From the bottom up:
+"""The Iceberg REST catalog (docs/operate/iceberg.md). From the bottom up:
 
 catalog/      what exists and who may use it: registers, transactions, policies, files. Needs no extra package.
 formats/      Iceberg's files: metadata, manifests and data, with pyiceberg, fastavro and pyarrow, in a worker process

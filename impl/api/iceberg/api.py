@@ -11,16 +11,16 @@ from impl.api import arguments
 from impl.api.guard import owners_expected
 from impl.api.http.exchange import Answer, Request, json_answer, read_body
 from impl.api.iceberg.authentication import Authentication, signs_body
-from impl.api.iceberg.catalog.files import SCHEME
-from impl.api.iceberg.catalog.policies import S3_ACTION
-from impl.api.iceberg.catalog.store import KEY_LIFETIME_MS
-from impl.api.iceberg.catalog.warehouse import Catalog
 from impl.api.iceberg.errors import NoSuchFile, error_answer
 from impl.api.iceberg.operations import commits, governance, loading, maintenance, members, namespaces
 from impl.api.iceberg.operations.call import Call, Row, matched
-from impl.api.write_wishes import OWNER_EXPECTED
+from impl.api.input_policy import OWNER_EXPECTED
 from impl.errors import AmberioError, NoSuchRoute
 from impl.request_scope import reserve_decoded
+from impl.services.catalog.files import SCHEME
+from impl.services.catalog.policies import S3_ACTION
+from impl.services.catalog.store import KEY_LIFETIME_MS
+from impl.services.catalog.warehouse import Catalog
 
 DEFAULT_WAREHOUSE: Final = "warehouse"
 BODY_BYTES_MAX: Final = 4 * 1024 * 1024

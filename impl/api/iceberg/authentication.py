@@ -15,11 +15,11 @@ from impl.access.errors import S3Error
 from impl.access.policy_conditions import RequestProperties
 from impl.api.guard import check_body
 from impl.api.http.exchange import Answer, Request, json_answer
-from impl.api.iceberg.catalog.warehouse import Catalog
 from impl.api.iceberg.errors import NotAuthorized
 from impl.api.iceberg.operations.delegation import LIFETIME_S, NO_STORE
 from impl.errors import BadSeal
 from impl.request_scope import parsed
+from impl.services.catalog.warehouse import Catalog
 
 _PURPOSE: Final = "catalog token"
 _UNSIGNED: Final = Payload(PayloadKind.UNSIGNED)

@@ -14,7 +14,6 @@ from impl.access.actions import action_on
 from impl.access.arns import resource_of
 from impl.access.authorizer import NEW_OBJECT, Authorizer, check_owner, require
 from impl.access.condition_keys import FROM_UPLOAD, REQUESTED_TAG
-from impl.api.node_face import Listing, ObjectNode
 from impl.api.s3 import policy_parameters, versions
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.call import Call, object_path
@@ -24,6 +23,7 @@ from impl.api.s3.wire.errors import AccessDenied, InvalidRequest, NoSuchKey, NoS
 from impl.api.s3.wire.names import CopySource, copy_source
 from impl.api.s3.wire.tags import OBJECT_TAGS_MAX, tags_of_header
 from impl.model import Head
+from impl.node.interface import Listing, ObjectNode
 
 Place = tuple[str, str, str]
 """Method, level (service, bucket, object, or control for S3 Control), and sub-resource ("" for none)."""

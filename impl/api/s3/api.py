@@ -12,11 +12,9 @@ import structlog
 from impl.access.auth import Verified, Verifier
 from impl.access.credentials import KeyRing
 from impl.access.policy_conditions import RequestProperties
-from impl.api.encryption.service import Encryption
 from impl.api.http.exchange import Answer, Handler, HeaderPairs, Operation, Request, error_answer
 from impl.api.http.routes import Route
 from impl.api.late_documents import check_again_at_end
-from impl.api.node_face import ObjectNode
 from impl.api.quotas import Quotas
 from impl.api.s3 import policy_parameters, sequences
 from impl.api.s3.access import Access, Admitted, Place, checked_view
@@ -25,13 +23,7 @@ from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.bucket.cross_origin import CrossOrigin
 from impl.api.s3.bucket.properties import charged
 from impl.api.s3.call import Call, query_arguments, xml_answer
-from impl.api.s3.jobs.access_logs import AccessLogs
-from impl.api.s3.jobs.courier import Courier
-from impl.api.s3.jobs.dispatcher import Dispatcher
-from impl.api.s3.jobs.lifecycle import Lifecycle
-from impl.api.s3.jobs.log_records import Served
-from impl.api.s3.jobs.replicator import Replicator
-from impl.api.s3.jobs.running import Jobs
+from impl.api.s3.input_policy import moved_to_query
 from impl.api.s3.object import locks, replicas
 from impl.api.s3.object.multipart import UploadMeter
 from impl.api.s3.object.object_keys import ObjectKeys
@@ -40,16 +32,24 @@ from impl.api.s3.routing import operation_of
 from impl.api.s3.rows import Handlers, Row
 from impl.api.s3.website import Websites
 from impl.api.s3.wire import control, form_upload, lock_headers
-from impl.api.s3.wire.error_answers import answer, error_xml
+from impl.api.s3.wire.error_responses import answer, error_xml
 from impl.api.s3.wire.errors import AccessDenied, S3Error
 from impl.api.s3.wire.names import Target, bucket_of_host, check_key, decode_path, target
-from impl.api.s3.wishes import moved_to_query
 from impl.api.writers import Writers
 from impl.config.settings import S3Settings
-from impl.doors import Clock
+from impl.environment import Clock
 from impl.errors import AmberioError
+from impl.node.interface import ObjectNode
 from impl.request_scope import LISTING_BYTES, reserve
-from impl.rules.replication import STAMP_HEADER
+from impl.services.encryption.service import Encryption
+from impl.services.jobs.access_logs import AccessLogs
+from impl.services.jobs.delivery import Courier
+from impl.services.jobs.dispatcher import Dispatcher
+from impl.services.jobs.lifecycle import Lifecycle
+from impl.services.jobs.log_records import Served
+from impl.services.jobs.replicator import Replicator
+from impl.services.jobs.running import Jobs
+from impl.services.rules.replication import STAMP_HEADER
 from impl.workers.pool import Workers
 
 OTHERS: Final = ("/_", "/internal/", "/iceberg/v1/", "/delta-sharing/v1/")

@@ -16,7 +16,6 @@ from impl.access.auth import Verified
 from impl.access.authorizer import Authorizer
 from impl.access.bucket import Bucket
 from impl.access.policy_conditions import RequestProperties
-from impl.api.encryption.envelope import DataKey
 from impl.api.http.exchange import Answer, HeaderPairs, Request
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, declared_by, is_about_checksum
@@ -28,7 +27,8 @@ from impl.api.s3.wire.shapes import Owner
 from impl.errors import AmberioError, OutcomeUnknown
 from impl.protocol.change import Condition
 from impl.protocol.write_ids import DERIVED_START
-from impl.rules.replication import Stamp
+from impl.services.encryption.envelope import DataKey
+from impl.services.rules.replication import Stamp
 
 XML_TYPE: Final = ("Content-Type", "application/xml")
 XML_BYTES_MAX: Final = 4 * 1024 * 1024

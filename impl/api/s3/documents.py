@@ -6,8 +6,8 @@ from typing import TypeVar
 import msgspec
 
 from impl.api.s3.call import Call
+from impl.api.s3.input_policy import Wishes
 from impl.api.s3.wire import xml_structs
-from impl.api.s3.wishes import Wishes
 from impl.request_scope import parsed
 
 T = TypeVar("T")

@@ -1,6 +1,6 @@
 """The S3 operations, one row each: name, place, permission, handler, and the treatment of each input in AWS's model.
 
-Routing, access control, metrics and `docs/s3.md` (`make reference`) all read these rows.
+Routing, access control, metrics and `docs/reference/s3.md` (`make reference`) all read these rows.
 """
 
 from collections.abc import Callable
@@ -9,13 +9,7 @@ from typing import Final
 from impl.api.http.exchange import Answer
 from impl.api.s3.access import OF_ANY_KEY, OF_EACH
 from impl.api.s3.call import Call, xml_answer
-from impl.api.s3.rows import Handle, Handlers, Row, row
-from impl.api.s3.rule_operations import RULE_ROWS
-from impl.api.s3.wire import errors, sse, xml
-from impl.api.s3.wire.control import ACCOUNT_ID
-from impl.api.s3.wire.errors import S3Error
-from impl.api.s3.wire.lock_headers import BYPASS
-from impl.api.s3.wishes import (
+from impl.api.s3.input_policy import (
     APPENDING,
     DIRECTORY_BUCKETS,
     DISPLAYED,
@@ -33,6 +27,12 @@ from impl.api.s3.wishes import (
     OTHER_PART_CHECKSUMS,
     RESTORED,
 )
+from impl.api.s3.rows import Handle, Handlers, Row, row
+from impl.api.s3.rule_operations import RULE_ROWS
+from impl.api.s3.wire import errors, sse, xml
+from impl.api.s3.wire.control import ACCOUNT_ID
+from impl.api.s3.wire.errors import S3Error
+from impl.api.s3.wire.lock_headers import BYPASS
 
 
 def _unset(error: type[S3Error]) -> Callable[[Handlers], Handle]:

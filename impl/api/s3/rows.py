@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable
 import msgspec
 
 from impl.api.http.exchange import Answer
-from impl.api.node_face import ObjectNode
 from impl.api.s3.access import Place
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.bucket.configuration import Configuration
@@ -15,6 +14,10 @@ from impl.api.s3.bucket.permissions import Permissions
 from impl.api.s3.bucket.properties import Properties
 from impl.api.s3.bucket.rules import Rules
 from impl.api.s3.call import Call
+from impl.api.s3.input_policy import (
+    Inputs,
+    Wishes,
+)
 from impl.api.s3.object.amendments import Amendments
 from impl.api.s3.object.deletes import Deletes
 from impl.api.s3.object.locks import Locks
@@ -24,12 +27,9 @@ from impl.api.s3.object.object_keys import ObjectKeys
 from impl.api.s3.object.objects import Objects
 from impl.api.s3.object.posts import Posts
 from impl.api.s3.object.restores import Restores
-from impl.api.s3.select.queries import Queries
-from impl.api.s3.wishes import (
-    Inputs,
-    Wishes,
-)
-from impl.doors import Clock
+from impl.environment import Clock
+from impl.node.interface import ObjectNode
+from impl.services.select.queries import Queries
 from impl.workers.pool import Workers
 
 Handle = Callable[[Call], Awaitable[Answer]]

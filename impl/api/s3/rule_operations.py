@@ -2,13 +2,13 @@
 
 from typing import Final
 
-from impl.api.s3 import wishes
+from impl.api.s3 import input_policy
 from impl.api.s3.rows import row
 from impl.api.s3.wire.lock_headers import BYPASS
 from impl.api.s3.wire.xml_structs import paths_in
-from impl.rules.access_logs import BucketLoggingStatus
-from impl.rules.lifecycle import LifecycleConfiguration
-from impl.rules.replication import ReplicationConfiguration
+from impl.services.rules.access_logs import BucketLoggingStatus
+from impl.services.rules.lifecycle import LifecycleConfiguration
+from impl.services.rules.replication import ReplicationConfiguration
 
 RULE_ROWS: Final = (
     # -- object lock
@@ -23,8 +23,8 @@ RULE_ROWS: Final = (
         "PUT bucket object-lock",
         lambda on: on.rules.put_object_lock,
         "ObjectLockEnabled Rule/DefaultRetention/Mode Rule/DefaultRetention/Days Rule/DefaultRetention/Years",
-        (wishes.LOCK_TOKEN,),
-        (wishes.DEFAULT_EVENT_HOLD,),
+        (input_policy.LOCK_TOKEN,),
+        (input_policy.DEFAULT_EVENT_HOLD,),
         needs="s3:PutBucketObjectLockConfiguration",
     ),
     row("GetObjectRetention", "GET object retention", lambda on: on.locks.retention, "?versionId"),
@@ -33,7 +33,7 @@ RULE_ROWS: Final = (
         "PUT object retention",
         lambda on: on.locks.put,
         f"?versionId Mode RetainUntilDate {BYPASS}",
-        refuses=(wishes.EVENT_RETENTION,),
+        refuses=(input_policy.EVENT_RETENTION,),
     ),
     row("GetObjectLegalHold", "GET object legal-hold", lambda on: on.locks.legal_hold, "?versionId"),
     row("PutObjectLegalHold", "PUT object legal-hold", lambda on: on.locks.put, "?versionId Status"),
@@ -49,7 +49,7 @@ RULE_ROWS: Final = (
         "PUT bucket lifecycle",
         lambda on: on.rules.put_lifecycle,
         " ".join(paths_in(LifecycleConfiguration)),
-        refuses=(wishes.OLDER_TRANSITIONS, wishes.SMALL_TRANSITIONS),
+        refuses=(input_policy.OLDER_TRANSITIONS, input_policy.SMALL_TRANSITIONS),
         needs="s3:PutLifecycleConfiguration",
     ),
     row(
@@ -63,8 +63,8 @@ RULE_ROWS: Final = (
         "POST object restore",
         lambda on: on.restores.restore,
         "?versionId Days",
-        (wishes.RESTORE_TIERS,),
-        (wishes.RESTORE_QUERIES,),
+        (input_policy.RESTORE_TIERS,),
+        (input_policy.RESTORE_QUERIES,),
     ),
     row(
         "GetBucketNotificationConfiguration",
@@ -81,8 +81,8 @@ RULE_ROWS: Final = (
             for kind in ("Topic", "Queue", "CloudFunction")
             for name in (kind, "Id", "Event", "Filter/S3Key/FilterRule/Name", "Filter/S3Key/FilterRule/Value")
         ),
-        (wishes.TEST_EVENTS,),
-        (wishes.EVENT_BRIDGE,),
+        (input_policy.TEST_EVENTS,),
+        (input_policy.EVENT_BRIDGE,),
         needs="s3:PutBucketNotification",
     ),
     row("GetBucketLogging", "GET bucket logging", lambda on: on.rules.logging),
@@ -91,7 +91,7 @@ RULE_ROWS: Final = (
         "PUT bucket logging",
         lambda on: on.rules.put_logging,
         " ".join(paths_in(BucketLoggingStatus)),
-        refuses=(wishes.LOG_GRANTS,),
+        refuses=(input_policy.LOG_GRANTS,),
     ),
     row(
         "GetBucketReplication",
@@ -106,10 +106,10 @@ RULE_ROWS: Final = (
         " ".join(
             path
             for path in paths_in(ReplicationConfiguration)
-            if "ObjectSize" not in path and path not in wishes.MORE_REPLICAS.names
+            if "ObjectSize" not in path and path not in input_policy.MORE_REPLICAS.names
         ),
-        (wishes.LOCK_TOKEN,),
-        (wishes.REPLICA_OPTIONS, wishes.MORE_REPLICAS),
+        (input_policy.LOCK_TOKEN,),
+        (input_policy.REPLICA_OPTIONS, input_policy.MORE_REPLICAS),
         needs="s3:PutReplicationConfiguration",
     ),
     row(

@@ -1,4 +1,4 @@
-"""The headers by which S3 clients read a logged bucket as of a sequence number (docs/log-tier.md)."""
+"""The headers by which S3 clients read a logged bucket as of a sequence number (docs/operate/log-tier.md)."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -6,10 +6,10 @@ from typing import Final
 
 from impl.access.bucket import creation_id_of, path_of
 from impl.api.http.exchange import HeaderPairs, Request
-from impl.api.node_face import ObjectNode
 from impl.api.s3.call import Call
 from impl.api.s3.wire.errors import AccessDenied, InvalidArgument, InvalidRequest, NoSuchBucket
 from impl.logtier.viewpoint import VIEWPOINT, Viewpoint
+from impl.node.interface import ObjectNode
 
 SEQ: Final = "x-amberio-seq"
 AT: Final = "x-amberio-at-seq"

@@ -8,11 +8,11 @@ from typing import Final
 
 from impl.access.bucket import Bucket
 from impl.api.http.exchange import HeaderPairs
-from impl.api.node_face import Made, Written
 from impl.api.s3.call import http_time
 from impl.api.s3.wire.errors import InvalidArgument, InvalidRequest, MethodNotAllowed, NoSuchKey, NoSuchVersion
 from impl.api.versions import NULL, no_room, spelled
 from impl.model import NULL_VERSION, Head
+from impl.node.interface import Made, Written
 
 _DIGITS_MAX: Final = 18
 ID: Final = "x-amz-version-id"

@@ -10,11 +10,11 @@ from urllib.parse import quote
 
 from impl.api.http.exchange import Answer, Handler, Request
 from impl.api.s3.bucket.buckets import Buckets
-from impl.api.s3.wire import error_answers
+from impl.api.s3.wire import error_responses
 from impl.api.s3.wire.errors import AccessDenied, MethodNotAllowed, NoSuchKey, NoSuchWebsiteConfiguration
 from impl.api.s3.wire.names import bucket_of_host, check_bucket_name, decode_path, host_name
 from impl.errors import AmberioError
-from impl.rules.website import Page, WebsiteConfiguration
+from impl.services.rules.website import Page, WebsiteConfiguration
 
 _FOR_POLICIES: Final = (b"referer", b"user-agent")
 _FOR_CACHES: Final = (
@@ -72,7 +72,7 @@ class _Visit:
         try:
             return await self._document()
         except AmberioError as error:
-            failure = error_answers.answer(error)
+            failure = error_responses.answer(error)
             self._request.error_code = failure.code
             if (instead := self._by_rule(failure.status) or await self._error_document(failure.status)) is None:
                 raise
@@ -126,7 +126,7 @@ def _redirect(status: int, location: str) -> Answer:
 
 
 def _error_page(request: Request, error: AmberioError) -> Answer:
-    failure = error_answers.answer(error)
+    failure = error_responses.answer(error)
     request.error_code = failure.code
     facts = (("Code", failure.code), ("Message", failure.message), *failure.details, ("RequestId", request.request_id))
     items = "".join(f"<li>{name}: {escape(value)}</li>\n" for name, value in facts)

@@ -1,4 +1,4 @@
-"""Delta Sharing (docs/delta-sharing.md), as the Delta Sharing Protocol of the Delta Lake project defines it.
+"""Delta Sharing (docs/operate/delta-sharing.md), as the Delta Sharing Protocol of the Delta Lake project defines it.
 
 registry.py       shares, recipients and their tokens; `impl/api/admin/sharing.py` changes them
 api.py            what recipients ask: lists, tables, and the files that the answers refer to

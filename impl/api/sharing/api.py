@@ -18,13 +18,13 @@ from impl.api import arguments
 from impl.api.conditions import byte_range
 from impl.api.http.exchange import Answer, Request, json_answer, read_body
 from impl.api.iceberg.errors import CatalogError, Forbidden
-from impl.api.iceberg.formats.tables import Json, refusing
 from impl.api.iceberg.operations.call import PAGE_MAX, decode_body, matched, origin_of
 from impl.api.sharing.job import Job, SharedFiles
 from impl.api.sharing.queries import CAPABILITIES, Query, Question
 from impl.api.sharing.registry import Recipient, Registry, Share, SharedTable, Token, digest_of
 from impl.errors import AmberioError, BadSeal, NeverWritten, NoSuchRoute, RangeNotSatisfiable
 from impl.request_scope import reserve_decoded
+from impl.services.catalog.formats.tables import Json, refusing
 
 URL_LIFETIME_MS: Final = 3_600_000
 BODY_BYTES_MAX: Final = 64 * 1024

@@ -10,10 +10,10 @@ from typing import Any, Final
 from urllib.parse import unquote
 
 from impl.api.iceberg.errors import CatalogError, NoSuchTable
-from impl.api.iceberg.formats.file_io import BucketIO
-from impl.api.iceberg.formats.scans import FILES_MAX
-from impl.api.iceberg.formats.tables import Json, decode
 from impl.api.sharing.history import Description, FileAction
+from impl.services.catalog.formats.file_io import BucketIO
+from impl.services.catalog.formats.scans import FILES_MAX
+from impl.services.catalog.formats.tables import Json, decode
 from impl.workers.child import blocking
 
 _COMMIT: Final = re.compile(r"(\d{20})\.json")

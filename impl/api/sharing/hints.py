@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
-from impl.api.iceberg.formats.tables import Json
+from impl.services.catalog.formats.tables import Json
 
 _VALUES: Final[dict[str, Callable[[Any], Any]]] = {
     **dict.fromkeys(("byte", "short", "integer", "long"), int),

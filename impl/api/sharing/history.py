@@ -2,7 +2,7 @@
 
 from typing import Literal, NamedTuple, Protocol
 
-from impl.api.iceberg.formats.tables import Json
+from impl.services.catalog.formats.tables import Json
 
 
 class FileAction(NamedTuple):

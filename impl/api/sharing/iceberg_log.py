@@ -25,9 +25,9 @@ from pyiceberg.types import (
 )
 
 from impl.api.iceberg.errors import CatalogError
-from impl.api.iceberg.formats.scans import Table, field_ids
-from impl.api.iceberg.formats.tables import Json, ancestry
 from impl.api.sharing.history import Description, FileAction
+from impl.services.catalog.formats.scans import Table, field_ids
+from impl.services.catalog.formats.tables import Json, ancestry
 
 _SPARK: Final = {
     **{same: same for same in ("boolean", "long", "float", "double", "date", "string", "binary")},

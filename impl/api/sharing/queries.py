@@ -10,10 +10,10 @@ import msgspec
 
 from impl.api.http.exchange import Answer
 from impl.api.iceberg.errors import CatalogError
-from impl.api.iceberg.formats.scans import FILES_MAX
-from impl.api.iceberg.formats.tables import Json, decode
 from impl.api.sharing import hints
 from impl.api.sharing.history import FileAction, History
+from impl.services.catalog.formats.scans import FILES_MAX
+from impl.services.catalog.formats.tables import Json, decode
 
 CAPABILITIES: Final = "delta-sharing-capabilities"
 VERSIONS_MAX: Final = 1000

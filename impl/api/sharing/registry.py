@@ -11,14 +11,14 @@ import msgspec
 
 from impl.access.iam.sessions import Session
 from impl.api.http.exchange import Request
-from impl.api.iceberg.catalog.entries import Name, encoded
-from impl.api.iceberg.catalog.files import Files
-from impl.api.iceberg.catalog.resources import Resource
-from impl.api.iceberg.catalog.store import Store, Transaction
-from impl.api.iceberg.catalog.warehouse import Catalog, Warehouse
 from impl.api.iceberg.errors import AlreadyExists, Forbidden, NotAuthorized
 from impl.errors import NeverWritten
 from impl.model import SYSTEM_START, Attributes
+from impl.services.catalog.entries import Name, encoded
+from impl.services.catalog.files import Files
+from impl.services.catalog.resources import Resource
+from impl.services.catalog.store import Store, Transaction
+from impl.services.catalog.warehouse import Catalog, Warehouse
 
 START: Final = SYSTEM_START + "sharing/"
 NAME_CHARS_MAX: Final = 255

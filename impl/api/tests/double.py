@@ -1,4 +1,4 @@
-"""Doubles of a node and a replica, in memory. They implement `impl/api/node_face.py` with the real change function."""
+"""Doubles of a node and a replica, in memory. They implement `impl/node/interface.py` with the real change function."""
 
 import asyncio
 import hashlib
@@ -7,7 +7,6 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 
 import msgspec
 
-from impl.api.node_face import BodySource
 from impl.errors import AmberioError
 from impl.model import (
     INLINE_BODY_BYTES_MAX,
@@ -22,8 +21,9 @@ from impl.model import (
     Stored,
     slot_of,
 )
-from impl.node.request import locks
-from impl.node.request.lister import Objects
+from impl.node.coordinator import locks
+from impl.node.coordinator.lister import Objects
+from impl.node.interface import BodySource
 from impl.protocol.change import Change, Condition, apply, is_attempt_of
 from impl.protocol.events import Outcome
 from impl.protocol.membership import Membership, founded

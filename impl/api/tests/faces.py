@@ -16,7 +16,7 @@ from impl.api.native import NativeApi
 from impl.api.s3.api import S3Api
 from impl.api.tests.double import NodeDouble
 from impl.config.settings import S3Settings
-from impl.doors import RealClock
+from impl.environment import RealClock
 
 ACCOUNTS = ("alice", "bob", "carol")
 ROOT = "root"

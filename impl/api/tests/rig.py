@@ -19,7 +19,7 @@ from impl.api.http.tornado_seam import TornadoSeam
 from impl.api.metrics import HttpMetrics, ProcessMetrics, metrics_route
 from impl.api.native import HEALTH, NativeApi
 from impl.api.tests.double import NodeDouble
-from impl.doors import RealClock
+from impl.environment import RealClock
 from impl.request_scope import DocumentBudget
 from impl.tests.waiting import WAIT_S, LoopClock, run_in_idle_time
 

@@ -25,7 +25,7 @@ from impl.api.s3.api import S3Api
 from impl.api.tests.double import NodeDouble
 from impl.api.tests.faces import ACCOUNTS, KEYS, Faces
 from impl.config.settings import S3Settings
-from impl.doors import RealClock
+from impl.environment import RealClock
 
 CASES = (("GET", "s3:GetObject"), ("HEAD", "s3:GetObject"), ("PUT", "s3:PutObject"), ("DELETE", "s3:DeleteObject"))
 

@@ -1,4 +1,4 @@
-"""The answers of the native API, on the direct path and through Tornado (docs/native-api.md)."""
+"""The answers of the native API, on the direct path and through Tornado (docs/reference/native-api.md)."""
 
 import hashlib
 from urllib.parse import quote

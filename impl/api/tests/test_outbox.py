@@ -10,13 +10,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.access.bucket import Bucket, Documents
-from impl.api.outbox.entries import ABANDON_MS, UNCONFIRMED_MAX, Origin
 from impl.api.tests.double import NodeDouble, Written
 from impl.api.writers import Writers
 from impl.errors import AmberioError, OutcomeUnknown, Overloaded
 from impl.model import Stored
 from impl.protocol.change import NO_CONDITION
-from impl.rules.notification import NotificationConfiguration, Subscription
+from impl.services.outbox.entries import ABANDON_MS, UNCONFIRMED_MAX, Origin
+from impl.services.rules.notification import NotificationConfiguration, Subscription
 
 PATH = "bucket/key"
 PUTS = NotificationConfiguration((Subscription("id", "hook", event=("s3:ObjectCreated:*",)),))

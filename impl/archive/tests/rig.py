@@ -5,7 +5,7 @@ import hashlib
 from collections.abc import Awaitable, Callable, Sequence
 
 from impl.archive.bucket import Condition, Label, UploadedPart
-from impl.archive.face import Archived, Page
+from impl.archive.interface import Archived, Page
 from impl.errors import NotInArchive
 
 

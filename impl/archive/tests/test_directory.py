@@ -22,7 +22,7 @@ from impl.archive.directory import open_directory
 from impl.archive.retries import Limits
 from impl.archive.tests.rig import Chance, Clock
 from impl.archive.tree import About, Tree
-from impl.doors import RealClock, RealDisk, RealRandom
+from impl.environment import RealClock, RealDisk, RealRandom
 from impl.errors import (
     ArchiveChanged,
     ArchiveCorrupted,

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from impl.archive import labels
 from impl.archive.bucket import Label
-from impl.archive.face import METADATA_BYTES_MAX, Archived, check_headers, check_metadata
+from impl.archive.interface import METADATA_BYTES_MAX, Archived, check_headers, check_metadata
 from impl.model import Head
 
 texts = st.text(max_size=300)

@@ -5,7 +5,7 @@ from pathlib import PurePosixPath
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.archive.face import KEY_BYTES_MAX
+from impl.archive.interface import KEY_BYTES_MAX
 from impl.archive.names import children, is_left, place
 
 keys = st.one_of(

@@ -1,4 +1,4 @@
-"""Moves the content of volumes to and from image files and buckets, as deltas (impl/volumes/deltas.py)."""
+"""Moves the content of volumes to and from image files and buckets, as deltas (impl/services/volumes/deltas.py)."""
 
 import hashlib
 import shutil
@@ -16,8 +16,8 @@ import msgspec
 from impl.cli.output import size
 from impl.cli.session import CommandError, Session
 from impl.host.progress import progress
-from impl.volumes.deltas import CONTENT_BYTES_MAX, Delta, Piece
-from impl.volumes.log.trace import BLOCK_BYTES, SECTOR_BYTES
+from impl.services.volumes.deltas import CONTENT_BYTES_MAX, Delta, Piece
+from impl.services.volumes.log.trace import BLOCK_BYTES, SECTOR_BYTES
 
 Pieces = list[Piece]
 

@@ -6,8 +6,8 @@ from typing import Annotated, Any, NamedTuple
 import msgspec
 import typer
 
-from impl.api.iceberg.catalog.entries import SEPARATOR
 from impl.cli.session import CommandError, Session
+from impl.services.catalog.entries import SEPARATOR
 
 Level = Annotated[str, typer.Argument(metavar="WAREHOUSE[.NAMESPACE]", help='Write "a.b" for a name with dots.')]
 OfTable = Annotated[str | None, typer.Option("--table", metavar="NAME", help="Only this table of the namespace.")]

@@ -7,11 +7,11 @@ from urllib.parse import quote
 import msgspec
 import typer
 
-from impl.api.iceberg.catalog.entries import SEPARATOR
 from impl.cli.declaring import command, group
 from impl.cli.lakehouse.catalog import Level, OfTable, level, pairs
 from impl.cli.output import table
 from impl.cli.session import Session
+from impl.services.catalog.entries import SEPARATOR
 
 app = group("Access to Iceberg tables. Every bucket is a warehouse.")
 namespaces_app = group("Namespaces of the Iceberg catalog.")

@@ -7,7 +7,7 @@ the record never changes.
 import msgspec
 
 from impl.cluster.registry.embedded import Cluster, ClusterFile, Wanted, open_cluster, record_of, understood
-from impl.cluster.registry.face import Registry
+from impl.cluster.registry.interface import Registry
 from impl.cluster.registry.settings import RegistrySettings
 from impl.errors import ConfigError, RegistryUnavailable
 

@@ -9,7 +9,7 @@ from typing import Final, Protocol
 
 import msgspec
 
-from impl.cluster.registry.face import Registry
+from impl.cluster.registry.interface import Registry
 from impl.errors import ConfigError
 from impl.protocol.membership import Membership, founded
 from impl.protocol.placement import Site, Table, place
@@ -50,7 +50,7 @@ class Cluster(msgspec.Struct, frozen=True):
 
     @property
     def first_membership(self) -> Membership:
-        """Epoch 0. Later ones are in a register of the cluster (impl/node/moving)."""
+        """Epoch 0. Later ones are in a register of the cluster (impl/node/membership)."""
         return founded(self.wanted.sites, self.table, self.write_quorum)
 
 

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from impl.doors import make_directory_durably
+from impl.environment import make_directory_durably
 from impl.errors import ConfigError
 
 NAME: Final = "cluster.json"

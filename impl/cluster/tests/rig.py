@@ -5,15 +5,15 @@ from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequen
 from contextlib import asynccontextmanager
 
 from impl.cluster import wire
+from impl.cluster.disk_generations import Lives
 from impl.cluster.endpoint import Endpoint
 from impl.cluster.handshake import NodeIdentity
 from impl.cluster.liveness import Liveness
-from impl.cluster.lives import Lives
 from impl.cluster.peers import Peers
 from impl.cluster.secret import Secret
 from impl.cluster.serving import PeerServer
 from impl.cluster.wire import Hello, Scan
-from impl.doors import Clock, Network, RealNetwork, RealRandom
+from impl.environment import Clock, Network, RealNetwork, RealRandom
 from impl.errors import AmberioError, DigestMismatch, NeverWritten
 from impl.model import NO_BALLOT, AcceptedPage, Ballot, Rows
 from impl.protocol.messages import Archived, Failure, Read, Refused, Reply, Request, State

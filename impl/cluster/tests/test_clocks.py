@@ -6,7 +6,7 @@ import pytest
 
 from impl import metrics
 from impl.cluster.clocks import Clocks
-from impl.doors import RealClock
+from impl.environment import RealClock
 from impl.tests.moved import assert_moved
 
 DAY_S = 86_400.0

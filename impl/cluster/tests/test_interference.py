@@ -10,8 +10,9 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from impl.cluster import channel as channel_module
-from impl.cluster import door, wire
+from impl.cluster import listener as door
 from impl.cluster import peers as peers_module
+from impl.cluster import wire
 from impl.cluster.peers import Peers
 from impl.cluster.seal import Seal
 from impl.cluster.tests.rig import Answering, is_up, peers_of, read

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.cluster.marks import RISE_EVERY_S, Marks, old_copies
-from impl.doors import RealClock
+from impl.environment import RealClock
 from impl.model import ReplicaSet
 from impl.protocol.rejoining import may_count
 

@@ -27,7 +27,7 @@ from impl.cluster.tests.rig import (
     read,
 )
 from impl.cluster.wire import Kind, Scan, record
-from impl.doors import RealRandom
+from impl.environment import RealRandom
 from impl.errors import AmberioError, NeverWritten, Overloaded, PeerError
 from impl.model import Register, Rows
 from impl.protocol.messages import Reply, State

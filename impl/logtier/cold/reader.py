@@ -7,7 +7,7 @@ from collections import OrderedDict
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from typing import Final, TypeVar
 
-from impl.archive.face import Archive
+from impl.archive.interface import Archive
 from impl.errors import ArchiveCorrupted, HistoryExpired, LogGap, NotInArchive, NotReady
 from impl.logtier.cold import manifest as manifests
 from impl.logtier.cold.manifest import Manifest, Run

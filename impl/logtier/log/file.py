@@ -10,9 +10,9 @@ from typing import Final, NamedTuple, TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from impl.doors import Clock
+from impl.environment import Clock
 from impl.errors import LogUnavailable, OutcomeUnknown
-from impl.logtier.log.face import BLIND, CONFLICT, FULL, Fetched, Marks, Proposal
+from impl.logtier.log.interface import BLIND, CONFLICT, FULL, Fetched, Marks, Proposal
 from impl.storage.log.files import Corrupt, Files
 from impl.storage.log.wal import Wal
 

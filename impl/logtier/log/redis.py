@@ -11,7 +11,7 @@ import redis
 import redis.asyncio
 
 from impl.errors import LogUnavailable, OutcomeUnknown
-from impl.logtier.log.face import Fetched, Marks, Proposal
+from impl.logtier.log.interface import Fetched, Marks, Proposal
 
 _PRELUDE: Final = """
 local stream, state, stripes, lease = KEYS[1], KEYS[2], KEYS[3], KEYS[4]

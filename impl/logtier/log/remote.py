@@ -16,7 +16,7 @@ import msgspec
 import structlog
 
 from impl.errors import LogUnavailable, OutcomeUnknown
-from impl.logtier.log.face import Fetched, Log, Marks, Proposal
+from impl.logtier.log.interface import Fetched, Log, Marks, Proposal
 
 FRAME_BYTES_MAX: Final = 256 * 1024 * 1024
 CONNECTIONS_MAX: Final = 1024

@@ -11,12 +11,12 @@ from collections.abc import Sequence
 from typing import Final
 
 from impl.cluster.peers import Peers
-from impl.doors import Clock
+from impl.environment import Clock
 from impl.errors import AmberioError
 from impl.model import Ballot
 from impl.node.limits import Timing
 from impl.node.topology import Topology
-from impl.storage.face import Lists
+from impl.storage.interface import Lists
 
 EVERY_S: Final = 1.0
 PAGE: Final = 1000

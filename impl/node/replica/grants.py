@@ -1,7 +1,7 @@
 """The read leases that this replica has granted, and their recall before a register changes. Spec: Grants.tla.
 
 Nothing is durable: a node that starts assumes that it has just granted every lease to every node. A holder that does
-not answer delays a change by GRANT_MS at most. The holder's side is `impl/node/request/read_leases.py`.
+not answer delays a change by GRANT_MS at most. The holder's side is `impl/node/coordinator/read_leases.py`.
 """
 
 import asyncio
@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from contextlib import asynccontextmanager
 from typing import Final
 
-from impl.doors import Clock
+from impl.environment import Clock
 from impl.errors import AmberioError
 from impl.protocol import events
 from impl.protocol.read_leases import GRANT_MS

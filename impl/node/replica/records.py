@@ -13,7 +13,7 @@ from impl.node.limits import Timing
 from impl.node.topology import Topology
 from impl.protocol.messages import Read, State
 from impl.protocol.tiering import on_confirm, on_set_aside
-from impl.storage.face import Registers
+from impl.storage.interface import Registers
 
 
 def take_over(store: Registers, path: str, slot: int, states: Iterable[State]) -> None:

@@ -1,7 +1,7 @@
 """The node as a replica: answers coordinators from its own disk.
 
 A step is durable, and its event is flushed, before its answer is sent. The rules are in `impl/protocol/acceptor.py`. A
-head that refers to parts is accepted once these are here (`naming.py`); meanwhile it does not block other requests.
+head that refers to parts is accepted once these are here (`part_pinning.py`); meanwhile it does not block other requests.
 """
 
 import asyncio
@@ -15,7 +15,7 @@ import structlog
 from impl.cluster import wire
 from impl.errors import AmberioError, DiskFull, NeverWritten, NotReady, Overloaded, as_ours
 from impl.model import AcceptedPage, Ballot, Head, Register, Rows, slot_of
-from impl.node.replica.naming import LOOKS, Naming, names_parts
+from impl.node.replica.part_pinning import LOOKS, Naming, names_parts
 from impl.protocol import events
 from impl.protocol.acceptor import on_accept, on_prepare, on_read
 from impl.protocol.messages import Accept, Archived, Failure, Prepare, Read, Refusal, Refused, Reply, Request, State
@@ -23,7 +23,7 @@ from impl.protocol.read_leases import LEASED
 from impl.protocol.tiering import on_confirm, on_set_aside
 from impl.protocol.tombstones import may_have_accepted
 from impl.storage.digests import digest_of
-from impl.storage.face import Lists, ReplicaState
+from impl.storage.interface import Lists, ReplicaState
 from impl.storage.listing import without_body
 from impl.storage.packed import decode_ballots
 from impl.storage.steps import Committed

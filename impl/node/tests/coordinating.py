@@ -7,14 +7,14 @@ from pathlib import Path
 from typing import cast
 
 from impl.cluster.peers import OnReply, Peers
-from impl.doors import Clock, RealRandom
+from impl.environment import Clock, RealRandom
 from impl.errors import AmberioError
 from impl.model import NO_BALLOT, ReplicaSet
+from impl.node.coordinator.coordinator import Coordinator
+from impl.node.coordinator.rounds import Rounds
 from impl.node.limits import Timing
-from impl.node.replica.naming import Naming
+from impl.node.replica.part_pinning import Naming
 from impl.node.replica.replica import Replica
-from impl.node.request.coordinator import Coordinator
-from impl.node.request.rounds import Rounds
 from impl.node.tests.rig import seen_by
 from impl.protocol.change import READ
 from impl.protocol.messages import Failure, Reply, Request, State

@@ -12,9 +12,9 @@ from hypothesis import strategies as st
 from impl.archive.tests.rig import Chance, Clock
 from impl.errors import Overloaded
 from impl.model import NO_BALLOT, Head, PartRef, ReplicaSet, Stored
+from impl.node.coordinator.coordinator import Chosen
+from impl.node.coordinator.uploads import BodySource
 from impl.node.node import BRING_BACK_ATTEMPTS, Node, Requests, Written
-from impl.node.request.coordinator import Chosen
-from impl.node.request.uploads import BodySource
 from impl.node.tests.rig import seen_by
 from impl.protocol.change import Change, Condition, apply
 from impl.trace import NoTrace

@@ -5,7 +5,7 @@ from collections.abc import Coroutine
 from typing import Any, cast
 
 from impl.cluster.peers import Peers
-from impl.node.request.deciding import Deciding
+from impl.node.coordinator.deciding import Deciding
 from impl.tests.waiting import run_in_idle_time
 
 LONG_S = 3600.0

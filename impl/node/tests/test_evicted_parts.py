@@ -8,11 +8,11 @@ import msgspec
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from impl.doors import RealClock
+from impl.environment import RealClock
 from impl.errors import ArchiveCorrupted, BadBytes, NotReady
 from impl.model import NO_BALLOT, NULL_VERSION, VIRGIN, Ballot, Head, PartRef, Register, ReplicaSet
-from impl.node.replica.naming import Naming
-from impl.node.request.uploads import Source
+from impl.node.coordinator.uploads import Source
+from impl.node.replica.part_pinning import Naming
 from impl.protocol.acceptor import on_accept
 from impl.protocol.change import Change, apply
 from impl.protocol.messages import Accept

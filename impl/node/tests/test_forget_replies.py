@@ -8,13 +8,13 @@ from typing import Any, cast
 import pytest
 
 from impl.cluster.peers import Peers
-from impl.doors import RealClock
+from impl.environment import RealClock
 from impl.errors import AmberioError
 from impl.model import Ballot
+from impl.node.coordinator.coordinator import Coordinator
+from impl.node.coordinator.reader import Reader
 from impl.node.limits import Timing
 from impl.node.replica.replica import Replica
-from impl.node.request.coordinator import Coordinator
-from impl.node.request.reader import Reader
 from impl.node.tests.coordinating import GROUP, Others, Silent, run
 from impl.node.tests.rig import seen_by
 from impl.protocol.change import READ, Change

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from impl.errors import DiskFull
-from impl.node.request.coordinator import Coordinator
+from impl.node.coordinator.coordinator import Coordinator
 from impl.node.tests.coordinating import Others, run
 from impl.protocol.change import READ
 from impl.protocol.messages import Failure

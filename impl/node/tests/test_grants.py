@@ -8,7 +8,7 @@ import asyncio
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from impl.doors import RealClock
+from impl.environment import RealClock
 from impl.node.replica.grants import Grants
 from impl.protocol.read_leases import LEASE_S
 from impl.trace import NoTrace

@@ -3,8 +3,8 @@
 import asyncio
 from unittest.mock import AsyncMock, Mock
 
-from impl.node.striping.holder import Holder
-from impl.node.striping.totals import Totals
+from impl.node.erasure.holder import Holder
+from impl.node.erasure.totals import Totals
 from impl.trace import NoTrace
 
 

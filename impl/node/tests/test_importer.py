@@ -4,14 +4,14 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, Final, cast
 
-from impl.archive.face import Archive, Archived, Listed, Page
+from impl.archive.interface import Archive, Archived, Listed, Page
 from impl.archive.settings import ArchiveSettings, ScanSettings
 from impl.archive.tests.rig import Clock
 from impl.errors import ArchiveUnavailable, NotInArchive
 from impl.model import NO_BALLOT, Head, ReplicaSet
-from impl.node.archiving.importer import PROGRESS_PATH, Importer, Progress, no_bucket
-from impl.node.archiving.tier import Tier
-from impl.node.request.coordinator import Chosen
+from impl.node.cache.importer import PROGRESS_PATH, Importer, Progress, no_bucket
+from impl.node.cache.tier import Tier
+from impl.node.coordinator.coordinator import Chosen
 from impl.node.tests.rig import seen_by
 from impl.protocol.change import Change, Condition, apply
 

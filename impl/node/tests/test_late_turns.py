@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from impl.doors import RealClock
+from impl.environment import RealClock
 from impl.errors import NoQuorum
-from impl.node.request.coordinator import Coordinator
+from impl.node.coordinator.coordinator import Coordinator
 from impl.node.tests.coordinating import Others, run
 from impl.protocol.change import READ
 from impl.tests.waiting import until

@@ -12,8 +12,8 @@ from impl.cluster.handshake import NodeIdentity
 from impl.cluster.wire import Scan
 from impl.errors import NotReady
 from impl.model import Ballot, Head, Register, ReplicaSet, Rows, slot_of
+from impl.node.coordinator.lister import Lister
 from impl.node.limits import Timing
-from impl.node.request.lister import Lister
 from impl.node.tests.rig import seen_by
 from impl.node.topology import Topology
 from impl.protocol.placement import Site, place

@@ -13,10 +13,10 @@ from impl.cluster.peers import Peers
 from impl.cluster.wire import Scan
 from impl.errors import PeerError
 from impl.model import NO_BALLOT, Ballot, Head, Register, ReplicaSet, Rows
+from impl.node.coordinator.lister import READS_AT_ONCE_MAX, SCAN_LIMIT_MAX, Lister
+from impl.node.coordinator.reader import Reader
 from impl.node.limits import Timing
 from impl.node.replica.deletions import DeletionAgreement
-from impl.node.request.lister import READS_AT_ONCE_MAX, SCAN_LIMIT_MAX, Lister
-from impl.node.request.reader import Reader
 from impl.node.tests.rig import seen_by
 from impl.trace import NoTrace
 

@@ -15,12 +15,12 @@ from hypothesis import strategies as st
 from impl.cluster.wire import Scan
 from impl.errors import NotReady
 from impl.model import Head, ReplicaSet, Rows
+from impl.node.coordinator.lister import Lister, Listing, Objects, summarised
 from impl.node.limits import Timing
 from impl.node.replica.replica import answer_scan
-from impl.node.request.lister import Lister, Listing, Objects, summarised
 from impl.node.tests.rig import seen_by
 from impl.node.tests.test_lister import NODE
-from impl.storage.face import Store
+from impl.storage.interface import Store
 from impl.storage.sqlite import entries
 from impl.storage.tests.engines import ENGINES, scratch, serving, slot
 from impl.storage.tests.rig import accepting, preparing

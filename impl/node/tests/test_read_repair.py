@@ -4,10 +4,10 @@ import asyncio
 from unittest.mock import Mock
 
 from impl import metrics
-from impl.doors import RealClock
+from impl.environment import RealClock
 from impl.model import Ballot
+from impl.node.coordinator.read_repair import NOTICES_MAX, ReadRepair
 from impl.node.limits import Timing
-from impl.node.request.read_repair import NOTICES_MAX, ReadRepair
 from impl.tests.moved import assert_moved, moved
 
 

@@ -9,7 +9,7 @@ from impl.archive.settings import ArchiveSettings
 from impl.cluster.peers import Peers
 from impl.errors import PeerError
 from impl.model import Ballot, ReplicaSet, SetAside
-from impl.node.archiving.archivist import REPORT_S, Archivist
+from impl.node.cache.write_back import REPORT_S, Archivist
 from impl.node.limits import Timing
 from impl.node.replica.records import Records, take_over
 from impl.node.tests.rig import seen_by

@@ -4,7 +4,7 @@ import asyncio
 from unittest.mock import AsyncMock, Mock, call
 
 from impl.model import ReplicaSet, SetAside
-from impl.node.archiving.refusals import Refusals
+from impl.node.cache.refusals import Refusals
 from impl.node.tests.rig import seen_by
 
 

@@ -15,8 +15,8 @@ from impl.client import CLIENT, Client
 from impl.cluster.peers import Peers
 from impl.errors import Overloaded
 from impl.model import PART_BYTES, Head, PartRef, ReplicaSet, Stored
+from impl.node.coordinator.uploads import Uploads
 from impl.node.limits import BEHIND_BYTES_MAX, Memory, Timing
-from impl.node.request.uploads import Uploads
 from impl.storage.parts import PartStore
 from impl.tests.waiting import run_in_idle_time
 
@@ -158,7 +158,7 @@ def test_how_a_body_is_cut_shows_neither_in_its_bytes_nor_in_its_etag(sizes: lis
         if stored.body is None:
             assert b"".join(replicas.kept[ref.digest] for ref in stored.parts) == b"".join(chunks)
 
-    with patch.multiple("impl.node.request.cutting", PART_BYTES=100, CUT_BYTES_MIN=60):
+    with patch.multiple("impl.node.coordinator.cutting", PART_BYTES=100, CUT_BYTES_MIN=60):
         run(story)
 
 

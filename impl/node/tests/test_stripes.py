@@ -13,17 +13,17 @@ from impl.bodies.shard import Shard
 from impl.cluster.epochs import Epochs
 from impl.cluster.liveness import Liveness
 from impl.cluster.wire import Hello
-from impl.doors import RealClock
+from impl.environment import RealClock
 from impl.errors import DiskFull, NeverWritten, NoQuorum, PeerError
 from impl.model import Code, PartRef, ReplicaSet
-from impl.node.striping import gathering, repairer
-from impl.node.striping.calls import Ask, Call, FindShards, Found, Listed
-from impl.node.striping.holders import Holders
-from impl.node.striping.homes import Homes
-from impl.node.striping.repairer import Pace, Repairer
-from impl.node.striping.schedule import Schedule
-from impl.node.striping.stripes import Stripes
-from impl.node.striping.totals import Totals
+from impl.node.erasure import gathering, repairer
+from impl.node.erasure.calls import Ask, Call, FindShards, Found, Listed
+from impl.node.erasure.holders import Holders
+from impl.node.erasure.homes import Homes
+from impl.node.erasure.repairer import Pace, Repairer
+from impl.node.erasure.schedule import Schedule
+from impl.node.erasure.stripes import Stripes
+from impl.node.erasure.totals import Totals
 from impl.node.tests.rig import seen_by
 from impl.protocol.membership import founded
 from impl.protocol.placement import Site

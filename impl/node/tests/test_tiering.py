@@ -6,16 +6,16 @@ from typing import Any, Final, cast
 
 import pytest
 
-from impl.archive.face import Archive
+from impl.archive.interface import Archive
 from impl.archive.settings import ArchiveSettings
 from impl.background import BackgroundTask
 from impl.errors import AmberioError, ArchiveRefused, ArchiveUnavailable, DiskFull, NotArchived, OutcomeUnknown
 from impl.model import NO_BALLOT, Head
-from impl.node.archiving import tiering
-from impl.node.archiving.tier import Tier
-from impl.node.archiving.tiering import Exchange, Tiering
-from impl.node.request.coordinator import Chosen
-from impl.node.request.reader import Known
+from impl.node.cache import tiering
+from impl.node.cache.tier import Tier
+from impl.node.cache.tiering import Exchange, Tiering
+from impl.node.coordinator.coordinator import Chosen
+from impl.node.coordinator.reader import Known
 from impl.protocol.change import Change, Result
 from impl.tests.waiting import run_in_idle_time
 

@@ -12,9 +12,9 @@ from impl.archive.tests.rig import Clock
 from impl.errors import DiskFull
 from impl.model import NO_BALLOT, Ballot, ReplicaSet
 from impl.node.limits import Timing
+from impl.node.maintenance.tombstone_collector import TombstoneCollector
 from impl.node.replica.replica import Replica
 from impl.node.tests.rig import seen_by
-from impl.node.upkeep.tombstone_collector import TombstoneCollector
 from impl.protocol.acceptor import on_accept
 from impl.protocol.messages import Accept
 from impl.storage.steps import Committed

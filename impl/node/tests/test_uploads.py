@@ -10,8 +10,8 @@ import pytest
 from impl.cluster.peers import Peers
 from impl.errors import AmberioError, BadBytes, DiskFull, InternalError, NeverWritten, NoQuorum, ReplacedMeanwhile
 from impl.model import Head, PartRef, ReplicaSet, Version
+from impl.node.coordinator.uploads import Uploads, unless_replaced
 from impl.node.limits import Timing
-from impl.node.request.uploads import Uploads, unless_replaced
 from impl.storage.parts import PartStore, sha256
 
 PART = b"the bytes of a part"

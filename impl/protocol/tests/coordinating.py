@@ -1,6 +1,6 @@
 """Coordinators and acceptors of one register in a single thread, over a network that the test controls.
 
-A coordinator works like `impl/node/request/coordinator.py`, but without tasks and time: it decides with the same pure
+A coordinator works like `impl/node/coordinator/coordinator.py`, but without tasks and time: it decides with the same pure
 functions, sends, and continues when an answer arrives. Each message has a fate; messages that are not delivered at once
 are returned as in flight.
 """
@@ -123,7 +123,7 @@ class Cluster:
         else:
             self._answer(message.asking, message.acceptor, self._handle(message.acceptor, message.asking.request))
 
-    # -- one attempt: as _attempt, _prepare, _propose, _claim and _accept of impl/node/request/coordinator.py
+    # -- one attempt: as _attempt, _prepare, _propose, _claim and _accept of impl/node/coordinator/coordinator.py
 
     def _attempt(self, node: str) -> None:
         mine = self.coordinators[node]

@@ -1,6 +1,6 @@
 """Runs state machines: on the real code, and on code with a deliberate bug, which they must catch.
 
-`integration/test_machines.py` runs them on the mutants of the harness.
+`integration/harness/test_machines.py` runs them on the mutants of the harness.
 """
 
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""The keys and values of a key-value engine. Pure. People can read a value (docs/engines.md):
+"""The keys and values of a key-value engine. Pure. People can read a value (docs/internals/engines.md):
 
     line 1   the checksum of the key and of all that follows: xxh3_64, in hex
     line 2   one JSON object

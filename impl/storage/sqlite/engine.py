@@ -11,7 +11,8 @@ from impl.errors import ConfigError
 from impl.model import AcceptedPage, Ballot, Register, Rows, SetAside, Unshipped
 from impl.storage.engine import Batch, DiskState, FilesRemoved, Loaded, RottenRow, Scan, Waiting
 from impl.storage.layout import replacement
-from impl.storage.sqlite import database, mending, pages, scans
+from impl.storage.sqlite import database, pages, scans
+from impl.storage.sqlite import repair as mending
 from impl.storage.sqlite.transactions import transaction
 
 _STEPS_BETWEEN_POLLS: Final = 100_000
@@ -130,7 +131,7 @@ class SqliteView:
 
 
 class Sqlite(SqliteView):
-    """The database in `file`. `vfs` and `log_pages_max` come from the disk (impl/doors.py).
+    """The database in `file`. `vfs` and `log_pages_max` come from the disk (impl/environment.py).
 
     An older format is migrated, if `may_migrate`.
     """

@@ -21,7 +21,7 @@ import apsw
 import structlog
 
 from impl.errors import ConfigError, DiskFull
-from impl.storage.sqlite import mending, pages, rows
+from impl.storage.sqlite import pages, repair, rows
 from impl.storage.sqlite.transactions import transaction
 
 Step = Callable[[apsw.Connection], None]
@@ -59,7 +59,7 @@ CREATE TABLE floors (
 _DISKS: Final = """
 CREATE TABLE disks (disk INTEGER PRIMARY KEY, node TEXT NOT NULL, weight REAL NOT NULL, life INTEGER NOT NULL);
 """
-# `life` in the table of counters: how often the node was given an empty disk (impl/storage/lives.py).
+# `life` in the table of counters: how often the node was given an empty disk (impl/storage/disk_generations.py).
 _LIVES: Final = """
 CREATE TABLE lives (node TEXT PRIMARY KEY, life INTEGER NOT NULL) WITHOUT ROWID;
 CREATE TABLE behind (slot INTEGER PRIMARY KEY);
@@ -104,7 +104,7 @@ CREATE INDEX listed ON registers (path) WHERE tombstone < 2;
 CREATE INDEX fresh_tombstones ON registers (path, accepted_round, accepted_node) WHERE tombstone = 1;
 """
 # `deletion`: see rows.py. Lists have an index for each kind of row; `objects`, `fresh_deletions` and
-# `agreed` name every path, and need no table to do so (mending.py).
+# `agreed` name every path, and need no table to do so (repair.py).
 _LISTS: Final = """
 CREATE INDEX objects ON registers (path, deletion) WHERE deletion = 0;
 CREATE INDEX markers ON registers (path, deletion) WHERE deletion IN (2, 4);
@@ -296,12 +296,12 @@ def migrate(connection: apsw.Connection, file: Path, seen: int, vfs: str | None 
         except apsw.Error as error:
             if seen < CHECKED_PAGES or not pages.is_damage(error):
                 raise
-            lost = mending.rebuild(connection, file, vfs, keep=True)
+            lost = repair.rebuild(connection, file, vfs, keep=True)
             log.error("pages had rotted, and are mended before the backup", file=str(file), lost_registers=len(lost))
             back_up(connection, backup, vfs)
     if 0 < seen < CHECKED_PAGES:
         _step_up(connection, seen, CHECKED_PAGES - 1)
-        mending.rebuild(connection, file, vfs, user_version=CHECKED_PAGES)
+        repair.rebuild(connection, file, vfs, user_version=CHECKED_PAGES)
         _step_up(connection, CHECKED_PAGES, FORMAT)
     else:
         _step_up(connection, seen, FORMAT)

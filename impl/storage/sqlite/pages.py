@@ -2,7 +2,7 @@
 
 Every page ends with a checksum, written with the page and verified whenever the page is read from the database file, be
 it of a table, an index or the free list. So rotten data is never taken for what was written. A page that fails is a
-disk error, `is_damage`, as is one on a sector that cannot be read; `mending.py` deals with both. The log has its own
+disk error, `is_damage`, as is one on a sector that cannot be read; `repair.py` deals with both. The log has its own
 checksums, which SQLite verifies when it finds a log at a start: see `log_end.py`.
 
 A page of zeros has the right checksum, and an intact database may have such pages: free ones, those that are still in

@@ -1,4 +1,4 @@
-"""The implementations of `impl/storage/face.py` that `test_conformance*.py` try: each engine, and several disks."""
+"""The implementations of `impl/storage/interface.py` that `test_conformance*.py` try: each engine, and several disks."""
 
 import asyncio
 import os
@@ -11,11 +11,11 @@ from typing import Final
 
 import pytest
 
-from impl.doors import RealDisk
+from impl.environment import RealDisk
 from impl.model import slot_of
 from impl.storage import engines
 from impl.storage.disks import join
-from impl.storage.face import Store
+from impl.storage.interface import Store
 from impl.storage.keyvalue.engine import KeyValueEngine
 from impl.storage.membership import Configured
 from impl.storage.memory import Budget, Dictionary

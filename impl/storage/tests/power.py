@@ -15,7 +15,7 @@ from typing import Final, Literal
 
 import apsw
 
-from impl.doors import RealDisk
+from impl.environment import RealDisk
 
 Trouble = Literal["power cut", "kill", "fsync fails"]
 SECTOR_BYTES: Final = 512

@@ -11,7 +11,7 @@ from pathlib import Path
 import apsw
 import msgspec
 
-from impl.doors import RealDisk
+from impl.environment import RealDisk
 from impl.model import NO_BALLOT, Applied, Ballot, Head, Register
 from impl.protocol import events
 from impl.protocol.acceptor import on_accept, on_prepare

@@ -10,7 +10,7 @@ import pytest
 from impl.errors import InternalError
 from impl.model import Register, slot_of
 from impl.storage.disks import Disks, join
-from impl.storage.face import Store
+from impl.storage.interface import Store
 from impl.storage.membership import Configured
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.store import RegisterStore

@@ -1,4 +1,4 @@
-"""What every implementation of `impl/storage/face.py` must do; `engines.py` lists them.
+"""What every implementation of `impl/storage/interface.py` must do; `engines.py` lists them.
 
 `test_conformance_pages.py` has the queries that are answered in pages.
 """
@@ -24,7 +24,7 @@ from impl.model import (
 )
 from impl.protocol import events
 from impl.protocol.acceptor import Step
-from impl.storage.face import Store
+from impl.storage.interface import Store
 from impl.storage.steps import Committed
 from impl.storage.tests.engines import SLOTS, Engine, every_engine, play, scratch, serving, slot
 from impl.storage.tests.rig import CACHE_BYTES, WAIT_S, Remembering, accepting, preparing

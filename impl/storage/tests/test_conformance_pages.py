@@ -1,4 +1,4 @@
-"""What every implementation of `impl/storage/face.py` must answer to queries in pages, and to lists."""
+"""What every implementation of `impl/storage/interface.py` must answer to queries in pages, and to lists."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -21,7 +21,7 @@ from impl.model import (
 )
 from impl.protocol.acceptor import Step, on_accept
 from impl.protocol.messages import Accept
-from impl.storage.face import Store
+from impl.storage.interface import Store
 from impl.storage.listing import without_body
 from impl.storage.steps import Decide
 from impl.storage.tests.engines import SLOTS, Engine, every_engine, play, scratch, slot

@@ -12,7 +12,7 @@ from impl.errors import DiskFailed, DiskFull, InternalError
 from impl.model import slot_of
 from impl.protocol.placement import deal
 from impl.storage.disks import Disks
-from impl.storage.face import Store
+from impl.storage.interface import Store
 from impl.storage.sqlite.database import open_database
 from impl.storage.store import RegisterStore
 from impl.storage.tests.rig import Remembering, limit_pages

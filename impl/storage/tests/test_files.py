@@ -11,7 +11,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from impl.doors import Disk, RealDisk
+from impl.environment import Disk, RealDisk
 from impl.errors import ConfigError, Damaged, DiskFull, InternalError
 from impl.model import Ballot, Register
 from impl.storage.engine import Batch, Engine, Put, RottenRows

@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from impl.doors import RealDisk
+from impl.environment import RealDisk
 from impl.errors import DiskFull
 from impl.model import VIRGIN
 from impl.storage.engines import Opening, open_engine
-from impl.storage.face import Store
+from impl.storage.interface import Store
 from impl.storage.layout import Layout
 from impl.storage.memory import Budget, MemoryDisk
 from impl.storage.parts import PartStore, sha256

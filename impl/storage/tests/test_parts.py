@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.doors import RealDisk
+from impl.environment import RealDisk
 from impl.errors import BadBytes, DigestMismatch, DiskFull, InternalError, NeverWritten
 from impl.storage.blocks import BLOCK_BYTES, covering
 from impl.storage.layout import Layout

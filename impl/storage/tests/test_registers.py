@@ -14,7 +14,8 @@ from impl import metrics
 from impl.errors import AmberioError, DiskFull, NotReady, Overloaded
 from impl.model import VIRGIN
 from impl.protocol import events
-from impl.storage import commits, lives
+from impl.storage import commits
+from impl.storage import disk_generations as lives
 from impl.storage.steps import Committed
 from impl.storage.store import RegisterStore
 from impl.storage.tests.rig import WAIT_S, Remembering, accepting, disk_stalled, opened, preparing

@@ -19,7 +19,7 @@ from impl.model import Register
 from impl.storage import registers as registers_module
 from impl.storage import store as store_module
 from impl.storage.engine import RottenRow, RottenRows
-from impl.storage.sqlite import database, mending, migrate, pages
+from impl.storage.sqlite import database, migrate, pages, repair
 from impl.storage.store import RegisterStore
 from impl.storage.tests.old import make_old, old_rows
 from impl.storage.tests.rig import accepting, opened, preparing
@@ -238,7 +238,7 @@ def test_the_only_copy_is_kept_of_a_database_of_which_something_is_lost(
 
     file = with_rotten(kept, tmp_path, "registers")
     asyncio.run(story())
-    assert mending.kept(file).exists() == is_only_copy
+    assert repair.kept(file).exists() == is_only_copy
 
 
 def large_old_database(file: Path) -> list[str]:
@@ -267,7 +267,7 @@ def test_a_database_that_is_larger_than_a_cache_is_migrated_and_mended(tmp_path:
     database.open_database(file).close()
     rot_some_rows(file)
     connection = database.open_database(file)
-    lost = mending.rebuild(connection, file, None)
+    lost = repair.rebuild(connection, file, None)
     assert 0 < len(lost) <= 2 and rotten_and_intact(connection) == (len(lost), len(paths) - len(lost))
 
 
@@ -279,7 +279,7 @@ def test_a_rotten_page_in_an_older_format_costs_only_its_rows(tmp_path: Path) ->
     connection = database.open_database(file)
     rotten, intact = rotten_and_intact(connection)
     assert 0 < rotten <= 2 and rotten + intact == len(paths)
-    assert connection.pragma("user_version") == migrate.FORMAT and mending.kept(file).exists()
+    assert connection.pragma("user_version") == migrate.FORMAT and repair.kept(file).exists()
     with pytest.raises(RottenRows):  # their slots are not known, so they may be in any
         list(database.of_slot(connection, 7))
 

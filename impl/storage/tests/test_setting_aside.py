@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from impl.doors import RealDisk
+from impl.environment import RealDisk
 from impl.storage.engine import Batch
 from impl.storage.engines import move_aside
 from impl.storage.sqlite import database

@@ -9,7 +9,7 @@ from pathlib import Path
 import apsw
 import pytest
 
-from impl.doors import RealDisk
+from impl.environment import RealDisk
 from impl.errors import AmberioError
 from impl.model import Ballot, Register, vacant
 from impl.storage.engine import Batch, Engine, RottenPages, RottenRow

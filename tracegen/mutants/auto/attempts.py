@@ -22,16 +22,16 @@ from typing import Final
 
 import msgspec
 
-from tracegen import scenario as scenarios
-from tracegen.backend.choice import can_do, carry_out_on
-from tracegen.backend.spawning import die_with_parent
-from tracegen.errors import HarnessError
+from tracegen.backends.choice import can_do, carry_out_on
+from tracegen.backends.spawning import die_with_parent
+from tracegen.core import scenario as scenarios
+from tracegen.core.errors import HarnessError
+from tracegen.core.run_paths import RunPlaces
 from tracegen.mutants.auto import probes
 from tracegen.mutants.catalogue import SOURCES, Change, write_mutant
 from tracegen.mutants.start import compiled, install
-from tracegen.places import RunPlaces
-from tracegen.swarm import draw_changes, draw_codes, incidents_command, log_tier_command, store_command
-from tracegen.swarm.child import Child
+from tracegen.search.swarm import draw_changes, draw_codes, incidents_command, log_tier_command, store_command
+from tracegen.search.swarm.child import Child
 from tracegen.systems.amberio.watch.findings import look
 
 SEEDS: Final = (*range(1, 49), *draw_changes.BRIEF_SEEDS[:12], *draw_codes.SEEDS[:4])
@@ -60,7 +60,7 @@ MEMORY_BYTES_MAX: Final = 6 << 30
 """For a mutant that allocates without end. It gets a MemoryError before the kernel kills it, or something else."""
 _PRELOADED: Final = (
     *("apsw", "awscrt.checksums", "boto3.session", "cryptography.hazmat.primitives.ciphers.aead"),
-    *("prometheus_client", "structlog", "tornado.web", "yaml", "tracegen.run", __name__),
+    *("prometheus_client", "structlog", "tornado.web", "yaml", "tracegen.runner.run", __name__),
 )
 _of_thread: Final = threading.local()
 
@@ -194,15 +194,15 @@ def _findings(attempt: Attempt, keep: Path) -> Sequence[str]:
 
 
 def _simulate(attempt: Attempt, keep: Path) -> Sequence[str]:
-    from tracegen.swarm.trial import try_seed  # imports the server
+    from tracegen.search.swarm.trial import try_seed  # imports the server
 
     scenario = scenarios.find(attempt.scenario) if attempt.scenario else None
     return try_seed(attempt.seed, (), keep, scenario=scenario).found
 
 
 def _crash(attempt: Attempt) -> Sequence[str]:
-    from tracegen.backend.sim.crash.run import try_seed
-    from tracegen.backend.sim.logs import quiet_logs  # imports the server
+    from tracegen.systems.amberio.sim.logs import quiet_logs  # imports the server
+    from tracegen.systems.amberio.targets.crash.run import try_seed
 
     quiet_logs()
     gc.enable()
@@ -212,7 +212,7 @@ def _crash(attempt: Attempt) -> Sequence[str]:
 
 
 def _rot(attempt: Attempt) -> Sequence[str]:
-    from tracegen.backend.sim.crash.rot.run import try_seed  # imports the server
+    from tracegen.systems.amberio.targets.crash.rot.run import try_seed  # imports the server
 
     gc.enable()
     return [f"rot: {fault}" for fault in try_seed(attempt.seed, is_first_enough=True).faults]

@@ -12,12 +12,12 @@ from rich.table import Table
 
 from checker.progress import Progress
 from checker.terminal import Terminal, echo_json
-from tracegen.checking import ACCEPTED, REFUSED
-from tracegen.errors import HarnessError
+from tracegen.core.errors import HarnessError
 from tracegen.mutants.auto.attempts import all_attempts, run
 from tracegen.mutants.auto.operators import Made, mutants_of
 from tracegen.mutants.auto.trying import Result, Trials, Tried, argued
 from tracegen.mutants.catalogue import SOURCES, write_mutant
+from tracegen.runner.checking import ACCEPTED, REFUSED
 
 ROOMS: Final = ("impl/protocol", "impl/node", "impl/storage", "impl/archive")
 Item = TypeVar("Item")

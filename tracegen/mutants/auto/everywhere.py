@@ -9,13 +9,13 @@ from typing import Final
 
 from checker.progress import Progress
 from checker.terminal import Terminal, echo_json
-from tracegen.checking import ACCEPTED, REFUSED
 from tracegen.mutants import catalogue
 from tracegen.mutants.auto.attempts import HUNG, Attempt, Run, all_attempts, run
 from tracegen.mutants.auto.command import each_of
 from tracegen.mutants.auto.trying import GROUP_MAX, HONEST_S_MAX, Runner, hangs_after_s
 from tracegen.mutants.catalogue import Mutant
 from tracegen.mutants.groups import Group, culprits, grouped
+from tracegen.runner.checking import ACCEPTED, REFUSED
 
 USUAL_S_MAX: Final = 20.0
 """Processor time that is enough for most attempts. A mutant that hangs costs this much in each group that has it."""

@@ -2,7 +2,7 @@
 
 `system` is its plug-in. For scenarios, `process_cluster` and `docker_cluster` start it, `workload` has its clients, and
 `watch`, `archive`, `convergence` and `discarded` check what it did. Nothing here imports the server.
-docs/decisions.md, 9, lists what else is about Amberio.
+docs/internals/decisions.md, 9, lists what else is about Amberio.
 """
 
 from typing import Final

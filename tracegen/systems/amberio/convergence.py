@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from tracegen.history import Operation
+from tracegen.core.history import Operation
 from tracegen.systems.amberio.watch.order import in_slots
 
 CONVERGES_S: Final = 30.0

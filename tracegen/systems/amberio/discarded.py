@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from tracegen.nemesis.inject import Injection
+from tracegen.faults.inject import Injection
 
 TAKES_DISKS: Final = frozenset(("disk_lost", "disk_restored", "disk_error", "rotten_rows"))
 """Faults after which a node may have to do without what its disk held."""

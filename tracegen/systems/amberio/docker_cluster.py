@@ -17,25 +17,25 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from checker.progress import Notify
-from tracegen.archive.face import Existing
-from tracegen.archive.shape import NO_ARCHIVE, ArchiveShape
-from tracegen.backend.connection import HttpConnection
-from tracegen.backend.docker.clock import NodeClock, reported_skew_ms
-from tracegen.backend.docker.disk import VolumeDisk
-from tracegen.backend.docker.engine import Mark, connect, left_by, remove, understood
-from tracegen.backend.docker.images import Images, images
-from tracegen.backend.docker.links import NODE_PORT, FilteredWire, PacketFilter
-from tracegen.backend.docker.machine import DISK, Machine
-from tracegen.backend.docker.network import Network, make_network
-from tracegen.backend.docker.reaper import Reaper
-from tracegen.backend.face import Crossing, NodeState, Wire
-from tracegen.backend.proxy import LoopbackWire, Proxy
-from tracegen.disk.power import NEMESES as NEEDS_DISK
-from tracegen.disk.power import PoweredDisk, powered_disk
-from tracegen.errors import HarnessError, StruckAgain
+from tracegen.backends.archive.interface import Existing
+from tracegen.backends.archive.shape import NO_ARCHIVE, ArchiveShape
+from tracegen.backends.connection import HttpConnection
+from tracegen.backends.disk.power import NEMESES as NEEDS_DISK
+from tracegen.backends.disk.power import PoweredDisk, powered_disk
+from tracegen.backends.docker.clock import NodeClock, reported_skew_ms
+from tracegen.backends.docker.disk import VolumeDisk
+from tracegen.backends.docker.engine import Mark, connect, left_by, remove, understood
+from tracegen.backends.docker.images import Images, images
+from tracegen.backends.docker.links import NODE_PORT, FilteredWire, PacketFilter
+from tracegen.backends.docker.machine import DISK, Machine
+from tracegen.backends.docker.network import Network, make_network
+from tracegen.backends.docker.reaper import Reaper
+from tracegen.backends.proxy import LoopbackWire, Proxy
+from tracegen.core.cluster import Crossing, NodeState, Wire
+from tracegen.core.errors import HarnessError, StruckAgain
+from tracegen.core.run_paths import RunPlaces, last_lines
+from tracegen.core.scenario import ClusterShape
 from tracegen.mutants.process import write_changes
-from tracegen.places import RunPlaces, last_lines
-from tracegen.scenario import ClusterShape
 from tracegen.systems.amberio.archive.container import S3Container
 from tracegen.systems.amberio.archive.s3 import S3Behind
 from tracegen.systems.amberio.node_config import KEYS_FILE, NO_SECTIONS, Site, disks_below, node_config, write_config

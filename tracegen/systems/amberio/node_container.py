@@ -5,13 +5,13 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from tracegen.backend.docker.container import ControlledContainer
-from tracegen.backend.docker.disk import volume_options
-from tracegen.backend.docker.engine import Mark, understood
-from tracegen.backend.docker.machine import DISK, Machine
+from tracegen.backends.docker.container import ControlledContainer
+from tracegen.backends.docker.disk import volume_options
+from tracegen.backends.docker.engine import Mark, understood
+from tracegen.backends.docker.machine import DISK, Machine
+from tracegen.core.run_paths import RunPlaces
 from tracegen.mutants.process import with_changes
 from tracegen.mutants.start import PROGRAM
-from tracegen.places import RunPlaces
 
 if TYPE_CHECKING:
     from docker import DockerClient

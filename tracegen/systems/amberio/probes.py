@@ -9,10 +9,10 @@ from typing import Final
 
 import msgspec
 
-from tracegen.backend.connection import HttpConnection
-from tracegen.backend.face import Answer, Cluster
-from tracegen.errors import HarnessError, Lost, NotSent
-from tracegen.places import last_lines
+from tracegen.backends.connection import HttpConnection
+from tracegen.core.cluster import Answer, Cluster
+from tracegen.core.errors import HarnessError, Lost, NotSent
+from tracegen.core.run_paths import last_lines
 
 HEALTH: Final = "/_/api/v1/healthz"
 READY_S: Final = 120.0

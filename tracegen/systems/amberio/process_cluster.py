@@ -17,21 +17,21 @@ from importlib import metadata
 from pathlib import Path
 from typing import Final
 
-from tracegen.archive.face import Existing
-from tracegen.archive.shape import NO_ARCHIVE, ArchiveShape
-from tracegen.backend.connection import HttpConnection
-from tracegen.backend.docker.agent import rot_rows
-from tracegen.backend.face import Crossing, NodeState
-from tracegen.backend.probing import cross, is_reset
-from tracegen.backend.proxy import HOST, LoopbackWire, Proxy
-from tracegen.backend.spawning import free_ports, spawn
-from tracegen.disk.copies import copy_directory, empty, put_back
-from tracegen.disk.power import NEMESES as NEEDS_DISK
-from tracegen.disk.power import powered_disk
-from tracegen.errors import HarnessError, StruckAgain
+from tracegen.backends.archive.interface import Existing
+from tracegen.backends.archive.shape import NO_ARCHIVE, ArchiveShape
+from tracegen.backends.connection import HttpConnection
+from tracegen.backends.disk.copies import copy_directory, empty, put_back
+from tracegen.backends.disk.power import NEMESES as NEEDS_DISK
+from tracegen.backends.disk.power import powered_disk
+from tracegen.backends.docker.agent import rot_rows
+from tracegen.backends.probing import cross, is_reset
+from tracegen.backends.proxy import HOST, LoopbackWire, Proxy
+from tracegen.backends.spawning import free_ports, spawn
+from tracegen.core.cluster import Crossing, NodeState
+from tracegen.core.errors import HarnessError, StruckAgain
+from tracegen.core.run_paths import RunPlaces, last_lines
+from tracegen.core.scenario import ClusterShape
 from tracegen.mutants.process import with_changes, write_changes
-from tracegen.places import RunPlaces, last_lines
-from tracegen.scenario import ClusterShape
 from tracegen.systems.amberio.archive.s3 import S3Behind, S3Process
 from tracegen.systems.amberio.node_config import NO_SECTIONS, Site, disks_below, node_config, write_config
 from tracegen.systems.amberio.probes import HEALTH, until_ready

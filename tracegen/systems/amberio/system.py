@@ -13,17 +13,17 @@ from typing import Final
 from urllib.parse import quote
 
 from checker.resources import spec_file
-from tracegen.backend.face import Answer
-from tracegen.errors import HarnessError
+from tracegen.core.cluster import Answer
+from tracegen.core.errors import HarnessError
+from tracegen.core.scenario import ClusterShape
+from tracegen.core.system import Call, Client, Node, Refused, System
 from tracegen.mutants.process import with_changes, write_changes
-from tracegen.scenario import ClusterShape
 from tracegen.systems.amberio import MANIFEST_NAME
 from tracegen.systems.amberio.node_config import REQUEST_S, Site, node_config, write_config
 from tracegen.systems.amberio.probes import HEALTH, says_ready
 from tracegen.systems.amberio.process_cluster import SERVER
 from tracegen.systems.amberio.workload.native import BLOBS
 from tracegen.systems.amberio.workload.shapes import refused
-from tracegen.systems.plugin import Call, Client, Node, Refused, System
 
 TIMEOUT_S: Final = REQUEST_S + 1.0
 SIZES: Final = ("3", "5", "7")

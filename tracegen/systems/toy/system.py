@@ -3,14 +3,14 @@
     tracegen system toy                       # accepted
     tracegen system toy --set reads=cached    # refused: the toy then serves stale reads
 
-docs/systems.md has the rest: containers, configuration files, traces, and faults and workloads of your own.
+docs/verify/systems.md has the rest: containers, configuration files, traces, and faults and workloads of your own.
 """
 
 import sys
 from contextlib import closing
 from http.client import HTTPConnection
 
-from tracegen.systems.plugin import Address, Call, Client, Node, Refused, System
+from tracegen.core.system import Address, Call, Client, Node, Refused, System
 
 
 class ToySystem(System):

@@ -1,4 +1,4 @@
-"""Writes a node's causally linked events for `checker verify`. The format is in Amberio's docs/emitters.md.
+"""Writes a node's causally linked events for `checker verify`. The format is in Amberio's docs/verify/emitters.md.
 
     with Trace("run/traces", "n1") as trace:
         event_id = trace.emit("Vote", request.event_id, term=3)

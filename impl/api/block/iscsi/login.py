@@ -20,7 +20,7 @@ from impl.api.block.iscsi.wire import (
 )
 from impl.api.block.serving import ANONYMOUS, Violation
 from impl.config.volumes import VolumeSettings
-from impl.doors import Random
+from impl.environment import Random
 
 SECURITY, FULL_FEATURE = 0, 3
 PORTAL_GROUP: Final = 1

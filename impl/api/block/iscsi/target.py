@@ -13,8 +13,8 @@ from impl.api.block.serving import HANDSHAKE_S, Connection
 from impl.config.settings import Address
 from impl.config.volumes import VolumeSettings
 from impl.errors import AmberioError, NeverWritten, VolumeDenied
-from impl.volumes.disk import Disk
-from impl.volumes.gateway import Gateway
+from impl.services.volumes.disk import Disk
+from impl.services.volumes.gateway import Gateway
 
 PREFIX: Final = "iqn.2026-12.io.amberio:"
 """Followed by `VOLUME`, or by `VOLUME:SNAPSHOT`."""

@@ -11,10 +11,10 @@ from typing import Final
 from impl.api.block.nbd.transmission import PAYLOAD_BYTES_MAX, Replies, Transmission, flags_of
 from impl.api.block.serving import ANONYMOUS, HANDSHAKE_S, Connection, Violation
 from impl.errors import AmberioError, NeverWritten, VolumeConflict, VolumeDenied
-from impl.volumes.catalog import Snapshot
-from impl.volumes.disk import Disk, Export
-from impl.volumes.gateway import Gateway
-from impl.volumes.log.trace import BLOCK_BYTES, SECTOR_BYTES
+from impl.services.volumes.catalog import Snapshot
+from impl.services.volumes.disk import Disk, Export
+from impl.services.volumes.gateway import Gateway
+from impl.services.volumes.log.trace import BLOCK_BYTES, SECTOR_BYTES
 
 OPTION_MAGIC: Final = b"IHAVEOPT"
 REPLY_MAGIC: Final = 0x3E889045565A9

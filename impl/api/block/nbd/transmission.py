@@ -8,11 +8,11 @@ from typing import Final, NamedTuple
 
 from impl.api.block.serving import Connection, Violation
 from impl.errors import AmberioError, InvalidArgument, RangeNotSatisfiable, VolumeDenied
-from impl.volumes.catalog import Snapshot
-from impl.volumes.disk import STATUS_BYTES_MAX, Disk, Export
-from impl.volumes.gateway import Gateway
-from impl.volumes.log.runs import alternating
-from impl.volumes.operations import Operations
+from impl.services.volumes.catalog import Snapshot
+from impl.services.volumes.disk import STATUS_BYTES_MAX, Disk, Export
+from impl.services.volumes.gateway import Gateway
+from impl.services.volumes.log.runs import alternating
+from impl.services.volumes.operations import Operations
 
 PAYLOAD_BYTES_MAX: Final = 32 * 1024 * 1024
 REQUESTS_MAX: Final = 64

@@ -8,9 +8,9 @@ from typing import Final
 from impl.api.block.nvme.pages import INACCESSIBLE, NAMESPACE, OPTIMIZED
 from impl.api.block.nvme.wire import Command, Failed, Status
 from impl.errors import AmberioError, BadBytes, RangeNotSatisfiable, VolumeDenied, VolumeLost
-from impl.volumes.disk import Disk, Export
-from impl.volumes.gateway import Gateway
-from impl.volumes.log.trace import SECTOR_BYTES
+from impl.services.volumes.disk import Disk, Export
+from impl.services.volumes.gateway import Gateway
+from impl.services.volumes.log.trace import SECTOR_BYTES
 
 FLUSH, WRITE, READ, COMPARE, WRITE_ZEROES, DATASET_MANAGEMENT = 0, 1, 2, 5, 8, 9
 DEALLOCATE: Final = 4

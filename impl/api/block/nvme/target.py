@@ -14,7 +14,7 @@ from impl.api.block.nvme.wire import QUEUE_ENTRIES, TRANSFER_BYTES_MAX, Command,
 from impl.api.block.serving import HANDSHAKE_S, Connection, Violation
 from impl.config.settings import Address
 from impl.errors import AmberioError, NeverWritten, VolumeDenied
-from impl.volumes.gateway import Gateway
+from impl.services.volumes.gateway import Gateway
 
 PREFIX: Final = "nqn.2026-12.io.amberio:"
 """Followed by `VOLUME`, or by `VOLUME:SNAPSHOT`."""

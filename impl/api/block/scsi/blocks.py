@@ -13,10 +13,10 @@ from impl.api.block.scsi.task import (
     Task,
     require,
 )
-from impl.volumes.disk import STATUS_BYTES_MAX
-from impl.volumes.log.objects import MIB
-from impl.volumes.log.runs import alternating
-from impl.volumes.log.trace import SECTOR_BYTES
+from impl.services.volumes.disk import STATUS_BYTES_MAX
+from impl.services.volumes.log.objects import MIB
+from impl.services.volumes.log.runs import alternating
+from impl.services.volumes.log.trace import SECTOR_BYTES
 
 BYTCHK, NDOB, UNMAP = 0x02, 0x01, 0x08
 ANY_COUNT: Final = 2**32

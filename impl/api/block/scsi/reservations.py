@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from impl.api.block.scsi.task import Failed, Nexus, Sense, Task, require
-from impl.volumes.catalog import Reservations, Volumes
+from impl.services.volumes.catalog import Reservations, Volumes
 
 TYPES: Final = (1, 3, 5, 6, 7, 8)
 WRITE_EXCLUSIVE: Final = (1, 5, 7)

@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final
 
-from impl.volumes.disk import Disk
-from impl.volumes.log.trace import SECTOR_BYTES
+from impl.services.volumes.disk import Disk
+from impl.services.volumes.log.trace import SECTOR_BYTES
 
 GOOD, CHECK_CONDITION, RESERVATION_CONFLICT = 0x00, 0x02, 0x18
 TRANSFER_BLOCKS_MAX: Final = 2048

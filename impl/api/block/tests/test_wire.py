@@ -21,9 +21,9 @@ from impl.api.block.serving import LOGINS_MAX, LOGINS_PER_ADDRESS_MAX, Connectio
 from impl.config.settings import Address
 from impl.config.volumes import ChapAccount, VolumeSettings
 from impl.request_scope import DocumentBudget
+from impl.services.volumes.disk import Disk
+from impl.services.volumes.tests.rig import Rig, filled
 from impl.tests.waiting import until
-from impl.volumes.disk import Disk
-from impl.volumes.tests.rig import Rig, filled
 
 GIB = 1 << 30
 

@@ -15,7 +15,7 @@ from impl.api.iam.api import SERVICES, IamApi
 from impl.api.iam.call import Call
 from impl.api.iam.wire import Parameters
 from impl.api.tests.double import NodeDouble
-from impl.doors import RealClock, RealRandom
+from impl.environment import RealClock, RealRandom
 from impl.keys.tests.rig import keys_of
 
 OWNER = Identity("AKIAOWNER", "acme")

@@ -17,13 +17,13 @@ import msgspec
 
 from impl.api import arguments
 from impl.api.http.exchange import Answer, Request, json_answer
-from impl.api.iceberg.catalog.entries import SEPARATOR, Entry, Kind, Name, checked
-from impl.api.iceberg.catalog.files import LISTED_BYTES
-from impl.api.iceberg.catalog.resources import Resource
-from impl.api.iceberg.catalog.store import Key, Transaction
-from impl.api.iceberg.catalog.warehouse import Catalog, Warehouse
 from impl.api.iceberg.errors import CatalogError
 from impl.request_scope import reserve
+from impl.services.catalog.entries import SEPARATOR, Entry, Kind, Name, checked
+from impl.services.catalog.files import LISTED_BYTES
+from impl.services.catalog.resources import Resource
+from impl.services.catalog.store import Key, Transaction
+from impl.services.catalog.warehouse import Catalog, Warehouse
 
 NAMESPACE: Final = "/namespaces/{namespace}"
 TABLE: Final = NAMESPACE + "/tables/{table}"

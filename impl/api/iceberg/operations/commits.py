@@ -10,18 +10,18 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
-from impl.api.encryption.envelope import Method
 from impl.api.http.exchange import Answer, json_answer
-from impl.api.iceberg.catalog.entries import Entry, dotted
-from impl.api.iceberg.catalog.files import Files
-from impl.api.iceberg.catalog.job_files import JobFiles
-from impl.api.iceberg.catalog.resources import Resource
-from impl.api.iceberg.catalog.store import Transaction
 from impl.api.iceberg.errors import AlreadyExists, CatalogError, Forbidden, NoSuchNamespace
-from impl.api.iceberg.formats import jobs, rebase, tables
-from impl.api.iceberg.formats.tables import Change, Json
 from impl.api.iceberg.operations.call import NO_CONTENT, TABLE, VIEW, Call, Identifier, operation
 from impl.errors import AmberioError, OutcomeUnknown
+from impl.services.catalog.entries import Entry, dotted
+from impl.services.catalog.files import Files
+from impl.services.catalog.formats import jobs, rebase, tables
+from impl.services.catalog.formats.tables import Change, Json
+from impl.services.catalog.job_files import JobFiles
+from impl.services.catalog.resources import Resource
+from impl.services.catalog.store import Transaction
+from impl.services.encryption.envelope import Method
 
 TABLES_AT_ONCE_MAX: Final = 100
 _VERSION: Final = re.compile(r"/(\d{1,18})-[^/]*\.metadata\.json$")

@@ -15,14 +15,14 @@ from impl.access.iam.bindings import bind
 from impl.access.iam.records import Role, User
 from impl.access.principal import Bindings
 from impl.api.http.exchange import Answer, json_answer
-from impl.api.iceberg.catalog import policies
-from impl.api.iceberg.catalog.entries import Count, DataFilter, Document, Entry, Kind, Name, checked
-from impl.api.iceberg.catalog.files import key_of
-from impl.api.iceberg.catalog.job_files import JobFiles
-from impl.api.iceberg.catalog.resources import Resource
 from impl.api.iceberg.errors import CatalogError, Forbidden, NoSuchFile
-from impl.api.iceberg.formats import jobs
 from impl.api.iceberg.operations.call import NAMESPACE, NO_CONTENT, TABLE, VIEW, Call, operation
+from impl.services.catalog import policies
+from impl.services.catalog.entries import Count, DataFilter, Document, Entry, Kind, Name, checked
+from impl.services.catalog.files import key_of
+from impl.services.catalog.formats import jobs
+from impl.services.catalog.job_files import JobFiles
+from impl.services.catalog.resources import Resource
 
 FILTERS_MAX: Final = 50
 _Short = Annotated[str, msgspec.Meta(max_length=256)]

@@ -13,16 +13,16 @@ from urllib.parse import quote
 import msgspec
 
 from impl.api.http.exchange import Answer, json_answer
-from impl.api.iceberg.catalog.entries import SEPARATOR, Entry
-from impl.api.iceberg.catalog.files import Files
-from impl.api.iceberg.catalog.job_files import JobFiles
-from impl.api.iceberg.catalog.resources import Resource
 from impl.api.iceberg.errors import Forbidden, NoSuchFile
-from impl.api.iceberg.formats import jobs
-from impl.api.iceberg.formats.tables import Json
 from impl.api.iceberg.operations import delegation
 from impl.api.iceberg.operations.call import NO_CONTENT, TABLE, VIEW, Call, operation
 from impl.api.iceberg.operations.commits import Version, read_version
+from impl.services.catalog.entries import SEPARATOR, Entry
+from impl.services.catalog.files import Files
+from impl.services.catalog.formats import jobs
+from impl.services.catalog.formats.tables import Json
+from impl.services.catalog.job_files import JobFiles
+from impl.services.catalog.resources import Resource
 
 _REPORTS: Final = ("scan-report", "commit-report")
 _GENERATED: Final = re.compile(r".*?/[0-9a-f]{32}(?=/)")

@@ -8,17 +8,17 @@ import msgspec
 from msgspec.structs import replace
 
 from impl.api.http.exchange import Answer, json_answer
-from impl.api.iceberg.catalog.entries import Entry, Plan, Schedule, is_within
-from impl.api.iceberg.catalog.files import Files
-from impl.api.iceberg.catalog.job_files import JobFiles
-from impl.api.iceberg.catalog.resources import Resource
-from impl.api.iceberg.catalog.store import Transaction
 from impl.api.iceberg.errors import CatalogError, CommitFailed, NoSuchFile
-from impl.api.iceberg.formats import jobs
-from impl.api.iceberg.formats.tables import Change, Json
 from impl.api.iceberg.operations.call import NO_CONTENT, TABLE, Call, operation
 from impl.api.iceberg.operations.commits import Version, after_commit, apply
 from impl.api.iceberg.operations.loading import copies_of
+from impl.services.catalog.entries import Entry, Plan, Schedule, is_within
+from impl.services.catalog.files import Files
+from impl.services.catalog.formats import jobs
+from impl.services.catalog.formats.tables import Change, Json
+from impl.services.catalog.job_files import JobFiles
+from impl.services.catalog.resources import Resource
+from impl.services.catalog.store import Transaction
 
 ACTION: Final = "MaintainTable"
 

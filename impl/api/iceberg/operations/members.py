@@ -8,14 +8,7 @@ import msgspec
 from msgspec.structs import replace
 
 from impl.api.http.exchange import Answer
-from impl.api.iceberg.catalog.entries import Entry, Kind, dotted
-from impl.api.iceberg.catalog.files import Files
-from impl.api.iceberg.catalog.job_files import JobFiles
-from impl.api.iceberg.catalog.resources import Resource
-from impl.api.iceberg.catalog.store import Transaction
 from impl.api.iceberg.errors import AlreadyExists, CatalogError
-from impl.api.iceberg.formats import jobs
-from impl.api.iceberg.formats.tables import Json
 from impl.api.iceberg.operations.call import NAMESPACE, NO_CONTENT, TABLE, VIEW, Call, Identifier, operation
 from impl.api.iceberg.operations.commits import (
     Version,
@@ -29,6 +22,13 @@ from impl.api.iceberg.operations.commits import (
 )
 from impl.api.iceberg.operations.loading import loaded
 from impl.api.iceberg.operations.maintenance import to_purge
+from impl.services.catalog.entries import Entry, Kind, dotted
+from impl.services.catalog.files import Files
+from impl.services.catalog.formats import jobs
+from impl.services.catalog.formats.tables import Json
+from impl.services.catalog.job_files import JobFiles
+from impl.services.catalog.resources import Resource
+from impl.services.catalog.store import Transaction
 
 
 class _New(msgspec.Struct, frozen=True, rename="kebab"):

@@ -6,11 +6,11 @@ import msgspec
 from msgspec.structs import replace
 
 from impl.api.http.exchange import Answer, json_answer
-from impl.api.iceberg.catalog.entries import Entry, Name, decoded, dotted
-from impl.api.iceberg.catalog.resources import Resource
-from impl.api.iceberg.catalog.store import Transaction
 from impl.api.iceberg.errors import AlreadyExists, NamespaceNotEmpty, NoSuchNamespace, Unprocessable
 from impl.api.iceberg.operations.call import NAMESPACE, NO_CONTENT, Call, operation, split
+from impl.services.catalog.entries import Entry, Name, decoded, dotted
+from impl.services.catalog.resources import Resource
+from impl.services.catalog.store import Transaction
 
 
 class _NewNamespace(msgspec.Struct, frozen=True):

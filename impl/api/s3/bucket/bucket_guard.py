@@ -30,11 +30,11 @@ import msgspec
 
 from impl.access.bucket import Bucket, creation_id_of, of_head, path_of
 from impl.api.http.body import BodyStream
-from impl.api.node_face import Made, ObjectNode, Written
 from impl.api.s3.call import Call, object_path
 from impl.api.s3.wire.errors import BucketAlreadyExists, BucketNotEmpty, NoSuchBucket, OperationAborted
 from impl.errors import AmberioError, Conflict, OutcomeUnknown
 from impl.model import NULL_VERSION, Head, Stored
+from impl.node.interface import Made, ObjectNode, Written
 from impl.protocol.change import NO_CONDITION, Condition
 
 DELETING: Final = "deleting"

@@ -17,7 +17,6 @@ from impl.access.credentials import KeyRing
 from impl.access.iam.directory import Directory
 from impl.api.bucket_registers import write_bucket
 from impl.api.http.exchange import Answer
-from impl.api.node_face import ObjectNode, Written
 from impl.api.quotas import Quotas
 from impl.api.s3.bucket import listing
 from impl.api.s3.bucket.bucket_guard import BucketGuard
@@ -35,10 +34,11 @@ from impl.api.s3.wire.errors import (
 from impl.api.s3.wire.names import check_bucket_name
 from impl.api.s3.wire.tags import BUCKET_TAGS_MAX, check_tags
 from impl.api.writers import Writers
-from impl.doors import Clock
+from impl.environment import Clock
 from impl.model import Stored
+from impl.node.interface import ObjectNode, Written
 from impl.protocol.change import Condition
-from impl.rules.object_lock import ObjectLockConfiguration
+from impl.services.rules.object_lock import ObjectLockConfiguration
 
 BUCKETS_AT_ONCE_MAX: Final = 1000
 _NAMESPACE: Final = "x-amz-bucket-namespace"

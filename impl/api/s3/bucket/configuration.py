@@ -14,7 +14,6 @@ from impl.access.arns import account_id
 from impl.access.authorizer import check_owner
 from impl.access.bucket import Bucket, Tag
 from impl.api.http.exchange import Answer
-from impl.api.node_face import ObjectNode
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.call import Call, xml_answer
 from impl.api.s3.wire import control, xml, xml_requests
@@ -26,9 +25,10 @@ from impl.api.s3.wire.errors import (
     OperationAborted,
 )
 from impl.api.s3.wire.tags import BUCKET_TAGS_MAX, check_tags
-from impl.doors import Clock
+from impl.environment import Clock
 from impl.errors import Overloaded
 from impl.model import Stored
+from impl.node.interface import ObjectNode
 from impl.protocol.change import Condition
 
 TRIES_MAX: Final = 64

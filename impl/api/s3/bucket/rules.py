@@ -1,23 +1,23 @@
-"""The operations that read and set a bucket's rules (`impl/rules`)."""
+"""The operations that read and set a bucket's rules (`impl/services/rules`)."""
 
 from typing import Final
 
 from impl.access.arns import account_id, resource_of
 from impl.access.authorizer import Authorizer, require
 from impl.api.http.exchange import Answer, HeaderPairs
-from impl.api.s3 import documents, wishes
+from impl.api.s3 import documents, input_policy
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.bucket.configuration import Configuration
 from impl.api.s3.call import Call, xml_answer
 from impl.api.s3.wire import errors, rule_checks, xml_structs
-from impl.rules.access_logs import BucketLoggingStatus, LoggingEnabled
-from impl.rules.elements import Element
-from impl.rules.lifecycle import LifecycleConfiguration
-from impl.rules.notification import NotificationConfiguration
-from impl.rules.object_lock import ObjectLockConfiguration
-from impl.rules.replication import ReplicationConfiguration
+from impl.services.rules.access_logs import BucketLoggingStatus, LoggingEnabled
+from impl.services.rules.elements import Element
+from impl.services.rules.lifecycle import LifecycleConfiguration
+from impl.services.rules.notification import NotificationConfiguration
+from impl.services.rules.object_lock import ObjectLockConfiguration
+from impl.services.rules.replication import ReplicationConfiguration
 
-_SMALL_TRANSITIONS: Final = ((wishes.SMALL_TRANSITIONS.names[0], "all_storage_classes_128K"),)
+_SMALL_TRANSITIONS: Final = ((input_policy.SMALL_TRANSITIONS.names[0], "all_storage_classes_128K"),)
 """Terraform waits until it reads this header back."""
 
 
@@ -34,7 +34,7 @@ class Rules:
 
     async def put_object_lock(self, call: Call) -> Answer:
         """PutObjectLockConfiguration. It changes no version that exists."""
-        wanted = await documents.read_as(call, ObjectLockConfiguration, wishes.DEFAULT_EVENT_HOLD)
+        wanted = await documents.read_as(call, ObjectLockConfiguration, input_policy.DEFAULT_EVENT_HOLD)
         return await self._configuration.put_documents(call, 200, object_lock=rule_checks.object_lock(wanted))
 
     async def lifecycle(self, call: Call) -> Answer:
@@ -43,14 +43,16 @@ class Rules:
 
     async def put_lifecycle(self, call: Call) -> Answer:
         """PutBucketLifecycleConfiguration. Transitions are refused where they could have no effect."""
-        wanted = rule_checks.lifecycle(await documents.read_as(call, LifecycleConfiguration, wishes.OLDER_TRANSITIONS))
+        wanted = rule_checks.lifecycle(
+            await documents.read_as(call, LifecycleConfiguration, input_policy.OLDER_TRANSITIONS)
+        )
         if any(rule.transition for rule in wanted.rule):
             if self._buckets.writers.node.is_logged(f"{call.bucket}/"):
                 raise errors.InvalidStorageClass("A logged bucket has no transitions: all of it goes to the archive.")
             if self._buckets.writers.node.cold_tier is None:
                 raise errors.InvalidStorageClass("Transitions need an archive with archive.evict_above_bytes set.")
             if call.found.is_versioned:
-                raise errors.NotImplementedByS3(f"Versions are not transitioned: {wishes.OLDER_TRANSITIONS.why}.")
+                raise errors.NotImplementedByS3(f"Versions are not transitioned: {input_policy.OLDER_TRANSITIONS.why}.")
         await self._configuration.put_documents(call, 200, lifecycle=wanted)
         return Answer(200, _SMALL_TRANSITIONS)
 
@@ -64,7 +66,9 @@ class Rules:
 
     async def put_notification(self, call: Call) -> Answer:
         """PutBucketNotificationConfiguration; an empty one switches notifications off."""
-        wanted = rule_checks.notification(await documents.read_as(call, NotificationConfiguration, wishes.EVENT_BRIDGE))
+        wanted = rule_checks.notification(
+            await documents.read_as(call, NotificationConfiguration, input_policy.EVENT_BRIDGE)
+        )
         for subscription in wanted.subscriptions:
             self._check_target(call, subscription.target, replicas=False)
         return await self._configuration.put_documents(call, 200, notification=wanted if wanted.subscriptions else None)
@@ -75,7 +79,7 @@ class Rules:
 
     async def put_logging(self, call: Call) -> Answer:
         """PutBucketLogging."""
-        wanted = rule_checks.logging(await documents.read_as(call, BucketLoggingStatus, wishes.LOG_GRANTS))
+        wanted = rule_checks.logging(await documents.read_as(call, BucketLoggingStatus, input_policy.LOG_GRANTS))
         if (to := wanted.logging_enabled) is not None:
             await self._check_log_bucket(call, to)
         return await self._configuration.put_documents(call, 200, logging=to)
@@ -87,7 +91,7 @@ class Rules:
     async def put_replication(self, call: Call) -> Answer:
         """PutBucketReplication. It applies to changes from now on."""
         wanted = rule_checks.replication(
-            await documents.read_as(call, ReplicationConfiguration, wishes.REPLICA_OPTIONS)
+            await documents.read_as(call, ReplicationConfiguration, input_policy.REPLICA_OPTIONS)
         )
         if not call.found.is_versioned:
             raise errors.InvalidRequest(

@@ -13,18 +13,18 @@ from impl.access.actions import action_on
 from impl.api import conditions
 from impl.api.deletes import delete_current
 from impl.api.http.exchange import Answer
-from impl.api.node_face import ObjectNode, Written
 from impl.api.s3 import documents, versions
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.call import Call, object_path, xml_answer
 from impl.api.s3.object.objects import refuse, write_condition
 from impl.api.s3.wire import xml, xml_requests
-from impl.api.s3.wire.error_answers import answer as error_answer
+from impl.api.s3.wire.error_responses import answer as error_answer
 from impl.api.s3.wire.errors import InvalidArgument, NoSuchKey, NotImplementedByS3, OperationAborted, PreconditionFailed
 from impl.api.s3.wire.names import check_key
 from impl.api.s3.wire.shapes import Deleted, DeleteResult, DeleteTarget, NotDeleted
 from impl.errors import AmberioError
 from impl.model import Head
+from impl.node.interface import ObjectNode, Written
 from impl.protocol.change import NO_CONDITION, Condition, recorded
 
 AT_ONCE_MAX: Final = 16

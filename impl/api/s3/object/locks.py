@@ -10,15 +10,15 @@ from msgspec.structs import replace
 from impl.api.http.exchange import Answer
 from impl.api.s3 import documents, policy_parameters
 from impl.api.s3.call import Call, xml_answer
+from impl.api.s3.input_policy import EVENT_RETENTION
 from impl.api.s3.object.amendments import Amendments
 from impl.api.s3.object.objects import Objects
 from impl.api.s3.wire import lock_headers, xml_structs
 from impl.api.s3.wire.errors import InvalidArgument, InvalidRequest, MalformedXML, NoSuchObjectLockConfiguration
 from impl.api.s3.wire.text import iso_time
-from impl.api.s3.wishes import EVENT_RETENTION
 from impl.model import Attributes
 from impl.protocol.retention import Lock, lock_of, with_lock
-from impl.rules.object_lock import LegalHold, Retention
+from impl.services.rules.object_lock import LegalHold, Retention
 
 DOCUMENT_BYTES_MAX: Final = 4096
 """A lock is read before its request is authorised, so anybody can send one."""

@@ -14,7 +14,6 @@ from impl import metrics
 from impl.access.bucket import Bucket
 from impl.api import conditions
 from impl.api.http.exchange import Answer
-from impl.api.node_face import Made, ObjectNode
 from impl.api.s3 import policy_parameters, versions
 from impl.api.s3.bucket import listing
 from impl.api.s3.bucket.buckets import Buckets
@@ -46,9 +45,10 @@ from impl.api.s3.wire.errors import (
 )
 from impl.api.s3.wire.shapes import CompletePart
 from impl.api.versions import metadata_bytes
-from impl.doors import Clock
+from impl.environment import Clock
 from impl.logtier.settings import UPLOAD_ID_END
 from impl.model import BODY_SLOT, UPLOAD_PARTS_START, Attributes, Head, PartRef, Stored
+from impl.node.interface import Made, ObjectNode
 from impl.protocol.change import NO_CONDITION, Condition
 from impl.request_scope import parsed, reserve
 from impl.summary import CHECKSUM_TYPE

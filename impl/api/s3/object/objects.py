@@ -8,10 +8,7 @@ from impl.access.actions import action_on
 from impl.access.auth import Payload, PayloadKind
 from impl.access.authorizer import NEW_OBJECT
 from impl.api import conditions
-from impl.api.encryption.envelope import DataKey
-from impl.api.encryption.streams import Content
 from impl.api.http.exchange import Answer, HeaderPairs
-from impl.api.node_face import ObjectNode, Written
 from impl.api.s3 import policy_parameters, versions
 from impl.api.s3.bucket.buckets import Buckets
 from impl.api.s3.call import (
@@ -40,7 +37,10 @@ from impl.api.s3.wire.errors import (
 )
 from impl.api.s3.wire.names import CopySource, copy_source
 from impl.model import INLINE_BODY_BYTES_MAX, Attributes, Head, Stored
+from impl.node.interface import ObjectNode, Written
 from impl.protocol.change import Condition
+from impl.services.encryption.envelope import DataKey
+from impl.services.encryption.streams import Content
 
 PUT_BYTES_MAX: Final = 5 * 1024**3
 DELETES_AT_ONCE_MAX: Final = 16

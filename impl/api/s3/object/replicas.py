@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from impl.api.s3.call import Call
 from impl.api.s3.wire.errors import InvalidArgument, InvalidBucketState, InvalidRequest
-from impl.rules.replication import STAMP_HEADER, Stamp
+from impl.services.rules.replication import STAMP_HEADER, Stamp
 
 _NEEDS: Final = {
     "PutObject": "s3:ReplicateObject",

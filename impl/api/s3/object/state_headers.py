@@ -3,15 +3,15 @@
 from urllib.parse import quote
 
 from impl.api.http.exchange import HeaderPairs
-from impl.api.node_face import ObjectNode
 from impl.api.s3.call import Call, http_time
 from impl.api.s3.wire import lock_headers
 from impl.model import Attributes, Head
+from impl.node.interface import ObjectNode
 from impl.protocol.retention import lock_of
 from impl.protocol.tiering import EVICT_AFTER
-from impl.rules.elements import Subject
-from impl.rules.lifecycle import Schedule
-from impl.rules.replication import STATUS
+from impl.services.rules.elements import Subject
+from impl.services.rules.lifecycle import Schedule
+from impl.services.rules.replication import STATUS
 
 
 def of_read(call: Call, version: Head, node: ObjectNode) -> dict[str, str]:

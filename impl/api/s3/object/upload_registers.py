@@ -20,10 +20,10 @@ from contextlib import suppress
 from typing import Final
 
 from impl.access.bucket import Bucket, creation_id_of, path_of
-from impl.api.node_face import ObjectNode
 from impl.api.walking import is_ours, walk
 from impl.errors import AmberioError
 from impl.model import UPLOAD_PARTS_START, UPLOADS_START, Head
+from impl.node.interface import ObjectNode
 from impl.protocol.change import NO_CONDITION
 
 DELETES_AT_ONCE_MAX: Final = 16

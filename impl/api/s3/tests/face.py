@@ -11,7 +11,7 @@ from impl.api.s3.api import S3Api
 from impl.api.tests.double import NodeDouble
 from impl.config.rules import RuleSettings
 from impl.config.settings import S3Settings
-from impl.doors import RealClock
+from impl.environment import RealClock
 
 BUCKET = "/the-bucket"
 

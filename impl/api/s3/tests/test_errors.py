@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 import impl.access.errors
 import impl.errors
 from impl.api.s3.wire import auth_errors, errors
-from impl.api.s3.wire.error_answers import NODE_ERRORS, answer, error_xml
+from impl.api.s3.wire.error_responses import NODE_ERRORS, answer, error_xml
 from impl.api.s3.wire.errors import S3Error
 from impl.errors import AmberioError
 

@@ -9,13 +9,13 @@ from msgspec.structs import replace
 
 from impl.access.bucket import Bucket, Documents, EncryptionRule, Quota
 from impl.api.bucket_registers import write_bucket
-from impl.api.s3.jobs import access_logs
 from impl.api.s3.tests.botocore_rig import serialised
 from impl.api.s3.tests.face import BUCKET, Face, run
 from impl.api.s3.tests.test_lifecycle import DAILY, configure, keep_versions, left_on
-from impl.rules import elements
-from impl.rules.access_logs import LoggingEnabled
-from impl.server.courier import RealCourier
+from impl.server.delivery_client import RealCourier
+from impl.services.jobs import access_logs
+from impl.services.rules import elements
+from impl.services.rules.access_logs import LoggingEnabled
 
 
 async def logging_to_itself(face: Face, name: str, **documents: Any) -> None:

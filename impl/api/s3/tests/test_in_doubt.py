@@ -10,7 +10,7 @@ from impl.api.http.exchange import Answer, Request
 from impl.api.s3.api import S3Api
 from impl.api.tests.double import NodeDouble, Written
 from impl.config.settings import S3Settings
-from impl.doors import RealClock
+from impl.environment import RealClock
 from impl.errors import NoQuorum
 from impl.model import NULL_VERSION, UPLOADS_START, Head
 from impl.protocol.change import Condition

@@ -5,13 +5,13 @@ from typing import Any
 import pytest
 
 from impl import metrics
-from impl.api.s3.jobs import lifecycle
 from impl.api.s3.tests.botocore_rig import serialised
 from impl.api.s3.tests.face import BUCKET, Face, run
 from impl.api.tests.double import NOW_MS, Listing, NodeDouble
 from impl.errors import NoQuorum
-from impl.rules.elements import DAY_MS
-from impl.server.courier import RealCourier
+from impl.server.delivery_client import RealCourier
+from impl.services.jobs import lifecycle
+from impl.services.rules.elements import DAY_MS
 from impl.tests.moved import assert_moved
 
 MIDNIGHT_MS = NOW_MS - NOW_MS % DAY_MS

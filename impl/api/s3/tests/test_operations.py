@@ -12,6 +12,7 @@ import pytest
 from impl.access.auth.version_2 import SIGNED_ARGUMENTS
 from impl.api.http.exchange import Request
 from impl.api.s3.call import query_arguments
+from impl.api.s3.input_policy import EVERYWHERE
 from impl.api.s3.operations import ROWS
 from impl.api.s3.routing import SUB_RESOURCES, operation_of
 from impl.api.s3.rows import Row
@@ -20,7 +21,6 @@ from impl.api.s3.tests.face import BUCKET, Face, run
 from impl.api.s3.wire import sse
 from impl.api.s3.wire.errors import S3Error
 from impl.api.s3.wire.names import target
-from impl.api.s3.wishes import EVERYWHERE
 
 SAME = {
     "GetBucketLifecycle": "GetBucketLifecycleConfiguration",

@@ -1,6 +1,6 @@
 """Headers that a presigned URL carries in its query."""
 
-from impl.api.s3.wishes import moved_to_query
+from impl.api.s3.input_policy import moved_to_query
 
 
 def test_of_two_spellings_of_a_header_the_signed_one_counts() -> None:

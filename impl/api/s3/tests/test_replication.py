@@ -11,12 +11,12 @@ from msgspec.structs import replace
 
 from impl.api.bucket_registers import change_bucket
 from impl.api.s3.api import OTHERS
-from impl.api.s3.jobs.courier import Body, Reply
-from impl.api.s3.jobs.messages import message
 from impl.api.s3.tests.face import BUCKET, Face
 from impl.archive.settings import ArchiveSettings
 from impl.config.rules import RuleSettings, Target
 from impl.errors import TargetUnavailable
+from impl.services.jobs.delivery import Body, Reply
+from impl.services.jobs.messages import message
 
 PATH = f"{BUCKET[1:]}/k"
 VERSIONED = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"

@@ -2,7 +2,7 @@
 
 Details go into the message, or into a separate element (`NoSuchKey(Key="a")`). The only other modules that define S3
 errors are `auth_errors.py`, for forms and chunked bodies, and `impl/access/errors.py`, for access control.
-`error_answers.py` makes answers of them.
+`error_responses.py` makes answers of them.
 """
 
 from impl.access.errors import (

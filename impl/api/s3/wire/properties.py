@@ -5,10 +5,10 @@ from typing import Literal
 import msgspec
 
 from impl.access.bucket import EncryptionRule
-from impl.api.encryption.service import key_name
 from impl.api.s3.wire import xml_structs
 from impl.api.s3.wire.errors import InvalidArgument, NotImplementedByS3
-from impl.rules.website import WebsiteConfiguration
+from impl.services.encryption.service import key_name
+from impl.services.rules.website import WebsiteConfiguration
 
 
 class RequestPaymentConfiguration(msgspec.Struct, rename="pascal"):

@@ -20,12 +20,12 @@ from impl.api.s3.wire.errors import (
     NotImplementedByS3,
 )
 from impl.api.s3.wire.names import check_bucket_name
-from impl.rules.access_logs import BucketLoggingStatus
-from impl.rules.elements import Conditions, Rule
-from impl.rules.lifecycle import STORAGE_CLASS, LifecycleConfiguration, LifecycleRule, Timed
-from impl.rules.notification import PATTERNS, NotificationConfiguration, Subscription
-from impl.rules.object_lock import ObjectLockConfiguration
-from impl.rules.replication import ON, ReplicationConfiguration, ReplicationRule
+from impl.services.rules.access_logs import BucketLoggingStatus
+from impl.services.rules.elements import Conditions, Rule
+from impl.services.rules.lifecycle import STORAGE_CLASS, LifecycleConfiguration, LifecycleRule, Timed
+from impl.services.rules.notification import PATTERNS, NotificationConfiguration, Subscription
+from impl.services.rules.object_lock import ObjectLockConfiguration
+from impl.services.rules.replication import ON, ReplicationConfiguration, ReplicationRule
 
 RETENTION_DAYS_MAX: Final = 36_500
 LIFECYCLE_DAYS_MAX: Final = 1_000_000

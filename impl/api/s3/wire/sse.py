@@ -7,9 +7,9 @@ from typing import Final
 
 import msgspec
 
-from impl.api.encryption.envelope import Method
-from impl.api.encryption.service import AWS_MANAGED_KEY
 from impl.api.s3.wire.errors import InvalidArgument, InvalidEncryptionAlgorithm, NotImplementedByS3, Pairs
+from impl.services.encryption.envelope import Method
+from impl.services.encryption.service import AWS_MANAGED_KEY
 
 MODE: Final = "x-amz-server-side-encryption"
 _KEY_ID: Final = f"{MODE}-aws-kms-key-id"

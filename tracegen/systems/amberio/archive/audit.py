@@ -13,12 +13,12 @@ from urllib.parse import quote
 import msgspec
 
 from checker.run_file import ArchiveKeys
-from tracegen.archive.face import ArchiveBehind
-from tracegen.archive.shape import KEY_PREFIX
-from tracegen.backend.face import Answer, Connection
-from tracegen.errors import Lost, NotSent
-from tracegen.history import Operation
-from tracegen.scenario import Scenario
+from tracegen.backends.archive.interface import ArchiveBehind
+from tracegen.backends.archive.shape import KEY_PREFIX
+from tracegen.core.cluster import Answer, Connection
+from tracegen.core.errors import Lost, NotSent
+from tracegen.core.history import Operation
+from tracegen.core.scenario import Scenario
 from tracegen.systems.amberio.archive.judge import Current, Past, acknowledged_too_early, compare
 from tracegen.systems.amberio.workload.client import Shared
 

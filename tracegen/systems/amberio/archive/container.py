@@ -6,8 +6,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from checker.resources import package_directory
-from tracegen.backend.docker.engine import Mark, understood
-from tracegen.backend.docker.network import Network
+from tracegen.backends.docker.engine import Mark, understood
+from tracegen.backends.docker.network import Network
 from tracegen.systems.amberio.archive.s3 import BUCKET, Address
 
 if TYPE_CHECKING:

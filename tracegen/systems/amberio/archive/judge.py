@@ -10,11 +10,11 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Final
 
-from checker.history.archive import ArchiveEvent
+from checker.history.amberio.archive import ArchiveEvent
 from checker.run_file import ArchiveKeys
-from tracegen.archive.face import Change, Held
-from tracegen.archive.shape import ArchiveShape
-from tracegen.history import Operation
+from tracegen.backends.archive.interface import Change, Held
+from tracegen.backends.archive.shape import ArchiveShape
+from tracegen.core.history import Operation
 
 AT_ONCE_US: Final = 10
 """Times this close may be equal: the history has whole microseconds."""

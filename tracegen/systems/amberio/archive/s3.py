@@ -14,14 +14,14 @@ from xml.etree import ElementTree
 
 import msgspec
 
-from tracegen.archive.face import Change, Existing, Held, Way
-from tracegen.archive.proxy import ArchiveProxy
-from tracegen.backend.connection import HttpConnection
-from tracegen.backend.face import Answer, Crossing
-from tracegen.backend.proxy import HOST
-from tracegen.backend.spawning import spawn
-from tracegen.errors import HarnessError, Lost, NotSent
-from tracegen.places import last_lines
+from tracegen.backends.archive.interface import Change, Existing, Held, Way
+from tracegen.backends.archive.proxy import ArchiveProxy
+from tracegen.backends.connection import HttpConnection
+from tracegen.backends.proxy import HOST
+from tracegen.backends.spawning import spawn
+from tracegen.core.cluster import Answer, Crossing
+from tracegen.core.errors import HarnessError, Lost, NotSent
+from tracegen.core.run_paths import last_lines
 from tracegen.systems.amberio.archive.metadata import GENERATION
 
 BUCKET: Final = "archive"

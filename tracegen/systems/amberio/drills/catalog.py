@@ -1,7 +1,7 @@
 """Commits to two Iceberg tables, alone and together. Checks the promises of spec/tla/Catalog.tla.
 
 A table's chain of snapshots is a list to which each commit appends, so the history must be strictly serializable
-(`checker/consistency/models/append.py`). A commit without an answer is sent again, with its key, to any node. If that
+(`checker/history/models/append.py`). A commit without an answer is sent again, with its key, to any node. If that
 is refused, the commit counts as refused: its client would delete the files.
 """
 
@@ -10,11 +10,11 @@ import json
 from itertools import count
 from typing import Any, Final
 
-from checker.consistency.cycles import Isolation
-from checker.consistency.history import Operation, Outcome
-from checker.consistency.models.append import AppendLists
-from tracegen.backend.face import Answer
-from tracegen.errors import HarnessError
+from checker.history.cycles import Isolation
+from checker.history.history import Operation, Outcome
+from checker.history.models.append import AppendLists
+from tracegen.core.cluster import Answer
+from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio.drills import appends
 from tracegen.systems.amberio.drills.appends import Json
 from tracegen.systems.amberio.drills.drill import PATIENCE_S, PAUSE_S, Drill

@@ -8,10 +8,10 @@ from contextlib import closing
 from itertools import count
 from typing import ClassVar, Final
 
-from tracegen.archive.face import Existing
-from tracegen.archive.shape import ModeRule
-from tracegen.backend.face import Answer, Cluster
-from tracegen.errors import HarnessError, Lost, NotSent
+from tracegen.backends.archive.interface import Existing
+from tracegen.backends.archive.shape import ModeRule
+from tracegen.core.cluster import Answer, Cluster
+from tracegen.core.errors import HarnessError, Lost, NotSent
 
 CLIENTS: Final = 3
 DEADLINE_S: Final = 0.4

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from tracegen.backend.face import Answer
+from tracegen.core.cluster import Answer
 from tracegen.systems.amberio.drills.drill import NO_ANSWER, Drill, xml
 from tracegen.systems.amberio.workload.existing import STATE
 from tracegen.systems.amberio.workload.native import BLOBS

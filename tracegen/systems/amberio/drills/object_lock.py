@@ -4,7 +4,7 @@ import asyncio
 from datetime import UTC, datetime
 from typing import Final
 
-from tracegen.backend.face import Answer
+from tracegen.core.cluster import Answer
 from tracegen.systems.amberio.drills.drill import PAUSE_S, Drill, xml
 from tracegen.systems.amberio.workload.native import BLOBS
 from tracegen.systems.amberio.workload.shapes import header

@@ -27,9 +27,9 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from tracegen.backend.face import Cluster
-from tracegen.errors import HarnessError, Lost, NotSent
-from tracegen.scenario import ClusterShape
+from tracegen.core.cluster import Cluster
+from tracegen.core.errors import HarnessError, Lost, NotSent
+from tracegen.core.scenario import ClusterShape
 from tracegen.systems.amberio.node_config import OPERATOR_TOKEN, REQUEST_S
 
 AGAIN_S: Final = 0.1

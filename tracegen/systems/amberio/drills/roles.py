@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 from urllib.parse import urlencode
 
-from tracegen.errors import HarnessError
+from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio.drills.drill import Drill
 from tracegen.systems.amberio.node_config import KEY
 from tracegen.systems.amberio.workload.revocations import headers_of

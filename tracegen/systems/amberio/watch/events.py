@@ -11,8 +11,8 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from tracegen.codes import Shape
-from tracegen.errors import HarnessError
+from tracegen.core.errors import HarnessError
+from tracegen.systems.amberio.codes import Shape
 
 Ballot = tuple[int, str] | None
 
@@ -54,7 +54,7 @@ class Guard(Line, tag=True, gc=False, kw_only=True):
 
 
 class Scan(Line, tag=True, gc=False, kw_only=True):
-    """A replica's answer to a list. It is checked by `checker/history/scans.py`, for simulated runs, too."""
+    """A replica's answer to a list. It is checked by `checker/history/amberio/scans.py`, for simulated runs, too."""
 
 
 class List(Line, tag=True, gc=False, kw_only=True):

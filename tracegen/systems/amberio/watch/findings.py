@@ -7,12 +7,13 @@ from dataclasses import dataclass
 from functools import cache
 from typing import Literal
 
-from checker import history, manifest
+from checker.history import amberio
 from checker.resources import spec_file
 from checker.run_file import read_run_file
-from tracegen.errors import HarnessError
-from tracegen.places import RunPlaces
-from tracegen.report import RunReport
+from checker.trace import manifest
+from tracegen.core.errors import HarnessError
+from tracegen.core.run_paths import RunPlaces
+from tracegen.runner.report import RunReport
 from tracegen.systems.amberio.watch import events, guards, register, stripes
 from tracegen.systems.amberio.watch.reached import Reached, reached_in
 
@@ -56,7 +57,7 @@ class Findings:
 def look(places: RunPlaces, report: RunReport) -> Findings:
     """Check a completed run."""
     found, count, tuples = _in_traces(places)
-    faults = history.check(places.root, _answers(report.manifest), about=read_run_file(places.root))
+    faults = amberio.check(places.root, _answers(report.manifest), about=read_run_file(places.root))
     found += [Finding("history", fault.key, fault.rule, fault.text) for fault in faults]
     found += [Finding("run", "", "problem", problem) for problem in report.problems]
     return Findings(tuple(found), count, tuples)

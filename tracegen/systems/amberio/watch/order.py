@@ -5,7 +5,7 @@ from typing import Any
 
 import xxhash
 
-from tracegen.errors import HarnessError
+from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio.watch.events import Event, Files, OfAllPaths
 
 

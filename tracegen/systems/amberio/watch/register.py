@@ -58,7 +58,7 @@ def _nodes(files: Files) -> tuple[str, ...]:
 
 def _first_violation(path: str, behaviour: Sequence[Any], files: Files, nodes: Sequence[str]) -> Violation | None:
     if not any(isinstance(event, events.Claim | events.Prepare | events.Read | events.Enter) for event in behaviour):
-        behaviour = [event for event in behaviour if isinstance(event, events.Event)]  # as in checker/split.py
+        behaviour = [event for event in behaviour if isinstance(event, events.Event)]  # as in checker/trace/split.py
     register = Register(*_parameters(behaviour, nodes), nodes)
     tiering = Tiering(register)
     grants = Grants()

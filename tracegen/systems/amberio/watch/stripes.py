@@ -6,7 +6,7 @@ judged by itself, in its own order.
 
 from collections.abc import Iterator
 
-from tracegen.codes import Copy
+from tracegen.systems.amberio.codes import Copy
 from tracegen.systems.amberio.watch.events import Files, OfStripe
 
 

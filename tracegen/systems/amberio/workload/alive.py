@@ -9,10 +9,10 @@ import itertools
 from collections.abc import Callable
 from typing import Final
 
-from tracegen.backend.face import Connection
-from tracegen.errors import Lost, NotSent
-from tracegen.history import Operation, Outcome
-from tracegen.scenario import Scenario
+from tracegen.core.cluster import Connection
+from tracegen.core.errors import Lost, NotSent
+from tracegen.core.history import Operation, Outcome
+from tracegen.core.scenario import Scenario
 from tracegen.systems.amberio.workload.asked import Write
 from tracegen.systems.amberio.workload.bodies import body
 from tracegen.systems.amberio.workload.client import Shared
@@ -24,7 +24,7 @@ ANSWERED_S: Final = 30.0
 SUCCEEDS_S: Final = 10.0
 BACKLOG_S: Final = 25.0
 """A full write-back backlog refuses writes. Without healing, the node that should ship may lack the head, and another
-one takes over only after this long (impl/node/archiving/archivist.py)."""
+one takes over only after this long (impl/node/cache/write_back.py)."""
 LOOK_AGAIN_S: Final = 0.1
 SIZE_BYTES: Final = 24
 CLIENTS: Final = "final-alive-"

@@ -2,10 +2,10 @@
 
 from typing import Protocol
 
-from tracegen.backend.face import Cluster, Connection
-from tracegen.errors import importing
-from tracegen.history import Kind
-from tracegen.scenario import Scenario
+from tracegen.core.cluster import Cluster, Connection
+from tracegen.core.errors import importing
+from tracegen.core.history import Kind
+from tracegen.core.scenario import Scenario
 from tracegen.systems.amberio.workload.asked import Read, Write
 from tracegen.systems.amberio.workload.native import Native
 from tracegen.systems.amberio.workload.s3 import S3

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Final
 
-from tracegen.history import Kind
+from tracegen.core.history import Kind
 from tracegen.systems.amberio.workload.shapes import NULL_VERSION, UNCONDITIONAL, Condition
 
 LIST_LIMIT: Final = 1000

@@ -8,11 +8,11 @@ from dataclasses import dataclass, field, replace
 from itertools import islice
 from typing import Final
 
-from tracegen.backend.face import Cluster, Connection
-from tracegen.errors import Lost, NotSent
-from tracegen.history import Kind, Outcome, Recorder
-from tracegen.operations import CONDITION_OF, LISTS
-from tracegen.scenario import Workload
+from tracegen.core.cluster import Cluster, Connection
+from tracegen.core.errors import Lost, NotSent
+from tracegen.core.history import Kind, Outcome, Recorder
+from tracegen.core.scenario import Workload
+from tracegen.systems.amberio.operations import CONDITION_OF, LISTS
 from tracegen.systems.amberio.workload.api import Api
 from tracegen.systems.amberio.workload.asked import NULL, Read, Version, Write
 from tracegen.systems.amberio.workload.bodies import body

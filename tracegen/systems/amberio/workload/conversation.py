@@ -15,9 +15,9 @@ from urllib.parse import quote
 
 import msgspec
 
-from tracegen.backend.face import Answer, Connection
-from tracegen.errors import Lost, NotSent
-from tracegen.history import Operation
+from tracegen.core.cluster import Answer, Connection
+from tracegen.core.errors import Lost, NotSent
+from tracegen.core.history import Operation
 from tracegen.systems.amberio.workload.client import Shared
 from tracegen.systems.amberio.workload.native import BLOBS
 from tracegen.systems.amberio.workload.settings_model import DOCUMENTS, lost_setting

@@ -10,11 +10,11 @@ from typing import Final
 
 import msgspec
 
-from tracegen.archive.face import Existing
-from tracegen.archive.shape import KEY_PREFIX
-from tracegen.backend.face import Connection
-from tracegen.errors import Lost, NotSent
-from tracegen.history import Operation
+from tracegen.backends.archive.interface import Existing
+from tracegen.backends.archive.shape import KEY_PREFIX
+from tracegen.core.cluster import Connection
+from tracegen.core.errors import Lost, NotSent
+from tracegen.core.history import Operation
 from tracegen.systems.amberio.workload.bodies import body
 from tracegen.systems.amberio.workload.client import Shared
 from tracegen.systems.amberio.workload.shapes import content_type

@@ -10,9 +10,9 @@ import itertools
 from collections.abc import Sequence
 from typing import Final
 
-from tracegen.backend.face import Connection
-from tracegen.errors import Lost, NotSent
-from tracegen.history import Kind, ListedVersion
+from tracegen.core.cluster import Connection
+from tracegen.core.errors import Lost, NotSent
+from tracegen.core.history import Kind, ListedVersion
 from tracegen.systems.amberio.workload.asked import Read, Version
 from tracegen.systems.amberio.workload.client import Shared
 from tracegen.systems.amberio.workload.reads import carry_out

@@ -17,8 +17,8 @@ from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.message_factory import GetMessageClass
 from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoReflectionDescriptorDatabase
 
-from tracegen.backend.face import Answer
-from tracegen.errors import HarnessError, Lost
+from tracegen.core.cluster import Answer
+from tracegen.core.errors import HarnessError, Lost
 from tracegen.systems.amberio.workload.named import REQUEST_ID
 
 SERVICE: Final = "mems3.v1.ObjectStore"

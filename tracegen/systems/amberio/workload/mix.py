@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from tracegen.operations import Listed
-from tracegen.scenario import Workload
+from tracegen.core.scenario import Workload
+from tracegen.systems.amberio.operations import Listed
 
 
 @dataclass(frozen=True)

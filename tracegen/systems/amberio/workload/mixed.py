@@ -4,8 +4,8 @@ import asyncio
 import zlib
 from typing import Any, Final
 
-from tracegen.backend.connection import HttpConnection
-from tracegen.backend.face import Cluster, Connection
+from tracegen.backends.connection import HttpConnection
+from tracegen.core.cluster import Cluster, Connection
 from tracegen.systems.amberio.workload.asked import Read, Write
 from tracegen.systems.amberio.workload.grpc_calls import GrpcConnection, reflect
 from tracegen.systems.amberio.workload.named import Named

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from tracegen.backend.face import Answer, Connection
+from tracegen.core.cluster import Answer, Connection
 
 REQUEST_ID: Final = "x-amberio-client-request-id"
 

@@ -6,8 +6,8 @@ from urllib.parse import quote
 
 import msgspec
 
-from tracegen.backend.face import Answer, Cluster, Connection
-from tracegen.history import Kind
+from tracegen.core.cluster import Answer, Cluster, Connection
+from tracegen.core.history import Kind
 from tracegen.systems.amberio.workload.asked import Read, Write
 from tracegen.systems.amberio.workload.shapes import (
     Result,

@@ -1,9 +1,9 @@
 """Carries out and records one read, of a client or among the final reads."""
 
-from tracegen.backend.face import Connection
-from tracegen.errors import Lost, NotSent
-from tracegen.history import Operation, Outcome, Recorder
-from tracegen.operations import LISTS
+from tracegen.core.cluster import Connection
+from tracegen.core.errors import Lost, NotSent
+from tracegen.core.history import Operation, Outcome, Recorder
+from tracegen.systems.amberio.operations import LISTS
 from tracegen.systems.amberio.workload.api import Api
 from tracegen.systems.amberio.workload.asked import Read
 from tracegen.systems.amberio.workload.named import Named, request_id

@@ -15,8 +15,8 @@ from dataclasses import dataclass
 from typing import Any, Final
 from urllib.parse import urlencode
 
-from tracegen.backend.face import Answer
-from tracegen.errors import Lost, NotSent
+from tracegen.core.cluster import Answer
+from tracegen.core.errors import Lost, NotSent
 from tracegen.systems.amberio.node_config import KEY
 from tracegen.systems.amberio.workload.client import Shared
 

@@ -12,9 +12,9 @@ from typing import Final
 from urllib.parse import quote
 from xml.etree import ElementTree
 
-from tracegen.backend.face import Answer, Cluster, Connection
-from tracegen.errors import HarnessError, Lost, NotSent
-from tracegen.history import Kind, ListedVersion
+from tracegen.core.cluster import Answer, Cluster, Connection
+from tracegen.core.errors import HarnessError, Lost, NotSent
+from tracegen.core.history import Kind, ListedVersion
 from tracegen.systems.amberio.workload.asked import Read, Version, Write
 from tracegen.systems.amberio.workload.parts import cut
 from tracegen.systems.amberio.workload.shapes import (

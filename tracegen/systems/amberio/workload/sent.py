@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Final
 
-from tracegen.history import Operation, Outcome
+from tracegen.core.history import Operation, Outcome
 from tracegen.systems.amberio.workload.api import Api
 from tracegen.systems.amberio.workload.asked import Write
 from tracegen.systems.amberio.workload.named import request_id

@@ -8,7 +8,7 @@ import random
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
-from tracegen.backend.face import Answer
+from tracegen.core.cluster import Answer
 
 ROUNDS: Final = 3
 ACKNOWLEDGED: Final = (200, 204)

@@ -10,8 +10,8 @@ import re
 from contextlib import closing
 from typing import Final
 
-from tracegen.backend.face import Answer
-from tracegen.errors import Lost, NotSent
+from tracegen.core.cluster import Answer
+from tracegen.core.errors import Lost, NotSent
 from tracegen.systems.amberio.workload.client import Shared
 from tracegen.systems.amberio.workload.settings_model import ACKNOWLEDGED, DOCUMENTS
 

@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from tracegen.backend.face import Answer
-from tracegen.history import ListedVersion, Outcome
+from tracegen.core.cluster import Answer
+from tracegen.core.history import ListedVersion, Outcome
 
 OUTCOME: Final = b"x-amberio-outcome"
 CONTENT_RANGE: Final = re.compile(r"bytes (\d+)-(\d+)/(\d+)")

@@ -13,8 +13,8 @@ from typing import Final
 from urllib.parse import quote
 from xml.etree import ElementTree
 
-from tracegen.backend.face import Answer
-from tracegen.errors import Lost, NotSent
+from tracegen.core.cluster import Answer
+from tracegen.core.errors import Lost, NotSent
 from tracegen.systems.amberio.workload.shapes import header
 
 STEPS: Final = 30

@@ -1,5 +1,0 @@
-"""Judges a recorded history of S3 requests, promise by promise (docs/certificate.md). It mirrors spec/s3/S3.tla.
-
-calls.py has the format, and judge.py runs the checks. replay.py asks TLC for a second opinion. No check may accuse a
-store unless every possible outcome of the unanswered requests breaks the promise.
-"""

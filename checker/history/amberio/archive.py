@@ -1,0 +1,174 @@
+"""Compares the writes that reached the archive with those that the nodes' traces claim to have sent.
+
+Each write must have the condition that its `Ship` event claims. A deletion must not remove anything newer than itself,
+unless the bytes were the same as those that the node had seen. And each `Doubt`, which reports that the archive has
+lost what was on record, must be explained by a late write; otherwise the record or the archive was wrong.
+An object that the archive took must name its `Ship`, and one that a trace calls `Shipped` must have been taken.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import islice
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from checker.history.amberio.operations import read_lines
+from checker.history.amberio.traced import lines_of
+from checker.run_file import ArchiveKeys
+
+RECORD: Final = "archive.ndjson"
+LINES_MAX: Final = 20
+_KINDS: Final = ("Ship", "Shipped", "Look", "Doubt", "Settle")
+
+
+class Arrival(msgspec.Struct, frozen=True):
+    """A line of the archive's record, with the fields that are needed here. `etag` is None if the object is gone."""
+
+    key: str
+    generation: int | None
+    etag: str | None
+    condition: str = "none"
+    condition_etag: str | None = None
+    ship: str = ""
+    is_delete: bool = False
+    is_refused: bool = False
+
+
+class ArchiveEvent(msgspec.Struct, frozen=True, kw_only=True):
+    """A trace event about the archive, with the fields that are needed here."""
+
+    node: str
+    incarnation: int
+    seq: int
+    event: str
+    path: str
+    cause: tuple[str, ...] = ()
+    generation: int = 0
+    deleted: bool = False
+    condition: str = ""
+    condition_etag: str | None = None
+    was_archived: int = 0
+    waited_ms: int = 0
+    time_ms: int = 0
+
+    @property
+    def id(self) -> str:
+        return f"{self.node}.{self.incarnation}.{self.seq}"
+
+
+def check(run: Path, keys: ArchiveKeys) -> list[str]:
+    """The first contradictions between a run's traces and its archive's record. Raises CannotCheck."""
+    writes = read_lines(run / RECORD, Arrival, "run.json says that the run has this record")
+    return list(islice(accusations(writes, archive_events(run / "traces"), keys), LINES_MAX))
+
+
+def archive_events(traces: Path) -> list[ArchiveEvent]:
+    """All archive events in the traces of a run."""
+    decode = msgspec.json.Decoder(ArchiveEvent).decode
+    files = sorted(traces.glob("*.ndjson"))
+    return [decode(line) for file in files for _, line in lines_of(file.read_bytes(), _KINDS)]
+
+
+def accusations(writes: Sequence[Arrival], events: Sequence[ArchiveEvent], keys: ArchiveKeys) -> Iterator[str]:
+    """One line for each contradiction. `writes` are in order of arrival; keys outside `keys` are ignored."""
+    ships: defaultdict[str, list[ArchiveEvent]] = defaultdict(list)
+    deletions: defaultdict[str, set[int]] = defaultdict(set)
+    doubts: defaultdict[str, list[ArchiveEvent]] = defaultdict(list)
+    for each in events:
+        if each.event == "Ship":
+            ships[each.path].append(each)
+        elif each.event == "Doubt" and each.path.startswith(keys.paths):
+            doubts[each.path].append(each)
+        elif each.deleted:
+            deletions[each.path].add(each.generation)
+    arrived: defaultdict[str, list[Arrival]] = defaultdict(list)
+    for write in writes:
+        if write.key.startswith(keys.prefix + keys.paths):
+            arrived[write.key.removeprefix(keys.prefix)].append(write)
+    yield from _never_taken(writes, [each for each in events if each.path.startswith(keys.paths)])
+    for path, own in sorted(arrived.items()):
+        sent = {ship.id: ship for ship in ships[path]}
+        yield from filter(None, (_is_as_sent(path, write, sent) for write in own))
+    for path in sorted(arrived.keys() | doubts.keys()):
+        done = list(_done(arrived[path], ships[path]))
+        yield from (f"the archive went back: {path} {step}" for step in _removed_newer(done))
+        for doubt in doubts[path]:
+            if not _is_explained(doubt.was_archived, done, doubt.was_archived in deletions[path]):
+                yield (
+                    f"{doubt.id} doubts that the archive has generation {doubt.was_archived} of {path}, and no older "
+                    "write came late there: what was on record never was true"
+                )
+
+
+def _is_as_sent(path: str, write: Arrival, sent: Mapping[str, ArchiveEvent]) -> str:
+    """What is wrong with a write; "" if a node's trace has sent exactly this."""
+    if write.ship and write.ship not in sent:
+        return f"{path}: the archive was sent {write.ship}, which no trace has as a Ship of it"
+    if not write.is_delete and not write.is_refused:  # the last request of a refused upload has no metadata
+        if not write.ship:
+            return f"{path}: the archive took a write that names no Ship"
+        if write.generation != (claim := sent[write.ship].generation):
+            return f"{path}: the archive took generation {write.generation} from {write.ship}, which says {claim}"
+    claimed = (
+        [sent[write.ship]] if write.ship else [ship for ship in sent.values() if ship.deleted or not write.is_delete]
+    )
+    asked = write.condition, write.condition_etag
+    if any((ship.condition, ship.condition_etag) == asked for ship in claimed):
+        return ""
+    what = "a deletion" if write.is_delete else "a write"
+    claims = ", ".join(f"{ship.id} says {_condition_text(ship.condition, ship.condition_etag)}" for ship in claimed)
+    return f"{path}: {what} arrived with the condition {_condition_text(*asked)}; {claims or 'no trace has sent one'}"
+
+
+def _never_taken(writes: Sequence[Arrival], events: Sequence[ArchiveEvent]) -> Iterator[str]:
+    """Without this, a record that lacks writes would contradict nothing. Deletions do not name their `Ship`."""
+    untaken = {each.id for each in events if each.event == "Ship" and not each.deleted}
+    untaken -= {write.ship for write in writes if not write.is_refused}
+    for each in events:
+        if each.event == "Shipped" and untaken.intersection(each.cause):
+            yield f"{each.path}: {each.id} says that the archive took {each.cause[0]}, but it has no record of that"
+
+
+def _condition_text(condition: str, etag: str | None) -> str:
+    return f"{condition} {etag}" if etag else condition
+
+
+Done = tuple[int, str | None]
+"""The generation of a write, and the object's etag after it; None if there is no object."""
+
+
+def _done(writes: Sequence[Arrival], ships: Sequence[ArchiveEvent]) -> Iterator[Done]:
+    """The writes that changed the object. A deletion has no event id: it is taken for the newest with its condition."""
+    for write in writes:
+        if write.is_refused:
+            continue
+        generation = write.generation or 0
+        if write.is_delete:
+            asked = [ship.generation for ship in ships if ship.deleted and ship.condition_etag == write.condition_etag]
+            generation = max(asked, default=0)
+        yield generation, write.etag
+
+
+def _removed_newer(done: Sequence[Done]) -> Iterator[str]:
+    was, etag = 0, None
+    seen: set[tuple[int, str | None]] = set()
+    for generation, now in done:
+        is_older = now is None and etag is not None and 0 < generation < was
+        if is_older and not any(earlier < generation and each == etag for earlier, each in seen):
+            yield f"was at generation {was}, and then the deletion of generation {generation} removed it"
+        was, etag = generation, now
+        seen.add((was, etag))
+
+
+def _is_explained(archived: int, done: Sequence[Done], is_deletion: bool) -> bool:
+    """Did an older write arrive while the archive held what was on record or newer, or did a newer deletion?"""
+    held = is_deletion  # a deletion counts as held where nothing ever was
+    for generation, etag in done:
+        if held and generation < archived:
+            return True
+        if etag is None and generation > archived:
+            return True  # a node that has not learned of the deletion yet finds nothing
+        held = generation >= archived
+    return False

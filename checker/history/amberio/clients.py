@@ -1,0 +1,106 @@
+"""Checks each client's own lines, whatever the others say: complete, in sequence, and consistent in themselves.
+
+If a client records the number of its previous operation, it did one thing at a time. None of its lines may be missing
+or duplicated, and none may begin before the previous one has ended. A conditional read must return the object if, and
+only if, its condition holds.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+
+from checker.history.amberio.operations import Operation
+from checker.verdict import HistoryFault
+
+READS: Final = frozenset(("get", "list", "list_versions"))
+"""All other kinds are writes, and have a write id."""
+REDIRECTION: Final = 300
+"""Statuses below this mean success."""
+RANGE_NOT_SATISFIABLE: Final = 416
+SERVER_ERROR: Final = 500
+
+
+def check(operations: Iterable[Operation]) -> list[HistoryFault]:
+    """The faults in each client's lines."""
+    by_client: defaultdict[str, list[Operation]] = defaultdict(list)
+    faults: list[HistoryFault] = []
+    for operation in operations:
+        if operation.after is not None:
+            by_client[operation.client].append(operation)
+            if operation.is_write != (operation.kind not in READS):
+                faults.append(_fault(operation, f"its write id is {operation.write_id or 'none'}"))
+        faults += _check_status(operation) if operation.is_write else _check_outcome(operation)
+        if operation.outcome == "ok":
+            faults += _check_answer(operation)
+        if operation.generation == 0 and operation.deleted:
+            faults.append(_fault(operation, "its answer reports the deletion of a path that was never written"))
+        if operation.kind == "get" and operation.condition != "none":
+            faults += _check_condition(operation)
+    for own in by_client.values():
+        faults += _check_sequence(own)
+    return faults
+
+
+def _check_sequence(own: Sequence[Operation]) -> Iterator[HistoryFault]:
+    before = 0
+    ended_us = 0
+    for operation in own:
+        if operation.after != before:
+            text = (
+                f"it came after the client's operation {operation.after}, but the history has {before or 'none'} there"
+            )
+            yield _fault(operation, text)
+        if operation.invoke_us < ended_us:
+            yield _fault(operation, f"it began before {operation.client}/{before} had ended")
+        before = operation.op
+        ended_us = operation.invoke_us if operation.return_us is None else operation.return_us
+
+
+def _check_status(operation: Operation) -> Iterator[HistoryFault]:
+    """A write succeeded if its status says so."""
+    if operation.status is None or operation.outcome == "unknown":
+        return
+    if (operation.outcome == "ok") != (operation.status < REDIRECTION):
+        yield _fault(operation, f"its outcome is {operation.outcome}, but its status {operation.status}")
+
+
+def _check_outcome(read: Operation) -> Iterator[HistoryFault]:
+    """A read may succeed with the status "not found". No other rule looks at one that failed, so it must be empty."""
+    if read.outcome == "ok" and (read.status or 0) >= SERVER_ERROR:
+        yield _fault(read, f"its outcome is ok, but its status {read.status}")
+    found = read.generation, read.sha256, read.paths, read.listed, read.versions
+    if read.outcome == "failed" and any(each is not None for each in found):
+        yield _fault(read, "it failed, but has an answer")
+
+
+def _check_answer(operation: Operation) -> Iterator[HistoryFault]:
+    """The other rules go by generations and entries, so a success without them would escape them all."""
+    result = operation.generation, operation.paths, operation.listed, operation.versions
+    if all(each is None for each in result) and operation.status != RANGE_NOT_SATISFIABLE:
+        yield _fault(operation, "it succeeded, but has neither a generation nor entries")
+    if None not in (operation.of_version, operation.version) and operation.of_version != operation.version:
+        yield _fault(operation, f"it named version {operation.of_version}, and was answered with {operation.version}")
+    is_absent = operation.deleted or not operation.generation or (operation.status or 0) >= REDIRECTION
+    if operation.kind == "get" and operation.sha256 is not None and is_absent:
+        yield _fault(operation, "it was shown a body, though its answer says that there is none")
+
+
+def _check_condition(read: Operation) -> Iterator[HistoryFault]:
+    if read.outcome != "ok" or read.deleted is not False or read.etag is None:
+        return  # there was no object to evaluate the condition on
+    is_met = {
+        "absent": False,
+        "etag_is": read.etag == read.condition_etag,
+        "etag_is_not": read.etag != read.condition_etag,
+    }.get(read.condition, True)
+    was_shown = read.sha256 is not None
+    if is_met != was_shown:
+        shown = "was shown the object" if was_shown else "was shown nothing"
+        wanted = f" {read.condition_etag}" if read.condition_etag else ""
+        yield _fault(read, f"it asked for {read.condition}{wanted}, found the etag {read.etag}, and {shown}")
+
+
+def _fault(operation: Operation, text: str) -> HistoryFault:
+    return HistoryFault(
+        key=operation.path, rule="client", text=f"{operation.id} ({operation.kind}): {text}", operations=[operation.id]
+    )

@@ -1,0 +1,57 @@
+"""Checks what reads returned against what the traces proposed.
+
+The history alone cannot tell what a generation holds if the answer to its write was lost, nor which write made the
+null version.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+
+from checker.history.amberio.generations import NULL_VERSION
+from checker.history.amberio.operations import Operation
+from checker.history.amberio.traced import Served, TracedEvent
+
+
+def check(served: Served, operations: Sequence[Operation]) -> Iterator[tuple[Operation, str]]:
+    """Each read that returned something other than its generation had, and what."""
+    succeeded = [each for each in operations if each.outcome == "ok"]
+    bodies = {(each.path, each.etag): each.sha256 for each in succeeded if each.sha256 and each.of_version is None}
+    null_makers = _null_makers(served, {each.path for each in succeeded if each.of_version == NULL_VERSION})
+    for read in (each for each in succeeded if each.kind == "get"):
+        proposals = served.applied.get((read.path, read.generation or 0), [])
+        if read.of_version is None:
+            yield from _check_content(read, proposals)
+        elif read.of_version == NULL_VERSION and proposals:
+            yield from _check_null_version(read, proposals, null_makers[read.path, read.generation or 0])
+            if read.sha256 and bodies.get((read.path, read.etag)) not in (None, read.sha256):
+                yield read, f"it got other bytes than those of the etag {read.etag}"
+
+
+def _check_content(read: Operation, proposals: Sequence[TracedEvent]) -> Iterator[tuple[Operation, str]]:
+    is_proposed = any(read.etag in (None, each.etag) and read.deleted in (None, each.deleted) for each in proposals)
+    if proposals and not is_proposed:
+        found = "a deletion" if read.deleted else f"the etag {read.etag}"
+        yield read, f"it found {found} at generation {read.generation}, which nobody proposed"
+
+
+def _check_null_version(
+    read: Operation, proposals: Sequence[TracedEvent], makers: Sequence[TracedEvent]
+) -> Iterator[tuple[Operation, str]]:
+    is_found = (read.version, read.etag) != (None, None)
+    if all((NULL_VERSION in each.versions) != is_found for each in proposals):
+        found = "a" if is_found else "no"
+        yield read, f"it found {found} null version at generation {read.generation}, which nobody proposed"
+    elif is_found:
+        yield from _check_content(read, makers)
+
+
+def _null_makers(served: Served, paths: Collection[str]) -> dict[tuple[str, int], list[TracedEvent]]:
+    """By path and generation, the proposals that may have made its null version; none if the traces begin later.
+
+    Only one proposal of each generation was chosen, so earlier makers count until all of one make a null version.
+    """
+    makers: dict[tuple[str, int], list[TracedEvent]] = {}
+    for path, generation in sorted(key for key in served.applied if key[0] in paths):
+        proposals, earlier = served.applied[path, generation], makers.get((path, generation - 1), [])
+        own = [each for each in proposals if each.operation in ("put", "mark") and not each.versioned]
+        makers[path, generation] = own if len(own) == len(proposals) else earlier and earlier + own
+    return makers

@@ -1,0 +1,220 @@
+"""Collects what is known of each generation of a path: which answers had it, and its content. No rules of order."""
+
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from checker.history.amberio.forgetting import NOTHING, Forgotten
+from checker.history.amberio.operations import Operation
+from checker.verdict import HistoryFault
+
+PRECONDITION_FAILED: Final = 412
+NEVER_WRITTEN: Final = 404
+CONFLICT: Final = 409
+GONE: Final = 410
+NULL_VERSION: Final = 0
+AFTER_ALL: Final = 1 << 62
+MAKES_A_VERSION: Final = frozenset({"put", "copy", "mark"})
+
+
+class Content(NamedTuple):
+    """What an answer shows of a path, or of a version of it; None for anything that it does not include."""
+
+    deleted: bool | None
+    etag: str | None = None
+    sha256: str | None = None
+    size_bytes: int | None = None
+    note: str | None = None
+    modified: str | None = None
+
+
+class Generation:
+    """What is known of one generation of a path."""
+
+    __slots__ = (
+        "begun",
+        "claimants",
+        "deleted",
+        "etag",
+        "first_answered",
+        "last_asked",
+        "maker",
+        "modified",
+        "note",
+        "sha256",
+        "shown_by",
+        "size_bytes",
+        "visitors",
+    )
+
+    def __init__(self) -> None:
+        self.maker: Operation | None = None  # the write that made it, if only one can have done so
+        self.begun: Operation | None = None  # of the writes that may have made it, the one invoked first
+        self.claimants: list[Operation] = []  # deletes, one of which made it
+        self.visitors: list[Operation] = []  # deletes of a version, one of which may have made it
+        self.first_answered: Operation | None = None  # of the operations answered with it, the first to return
+        self.last_asked: Operation | None = None  # of those that saw it as the current one, the last invoked
+        self.shown_by: Operation | None = None  # the operation that showed the following
+        self.deleted: bool | None = None
+        self.etag: str | None = None
+        self.sha256: str | None = None
+        self.size_bytes: int | None = None
+        self.note: str | None = None
+        self.modified: str | None = None
+
+    @property
+    def content(self) -> Content:
+        return Content(self.deleted, self.etag, self.sha256, self.size_bytes, self.note, self.modified)
+
+    def answered(self, operation: Operation) -> None:
+        if self.first_answered is None or returned_us(operation) < returned_us(self.first_answered):
+            self.first_answered = operation
+
+    def seen(self, operation: Operation) -> None:
+        """Record that the operation was answered with this as the current generation."""
+        self.answered(operation)
+        if self.last_asked is None or operation.invoke_us > self.last_asked.invoke_us:
+            self.last_asked = operation
+
+
+class Sighting(NamedTuple):
+    """An answer reported that a version exists, or does not, at some generation from `first` to `last`."""
+
+    version: int
+    is_there: bool
+    first: int
+    last: int
+    operation: Operation
+
+
+def returned_us(operation: Operation) -> int:
+    return AFTER_ALL if operation.return_us is None else operation.return_us
+
+
+class Known:
+    """All that clients learned of one path. `written` has the digests of all bodies that clients wrote anywhere.
+
+    attempts: operations by write id, without those that failed. spare: writes that may have made a generation, but it
+    is not known which. currents: for each generation, the version that was read as the current one, 0 for the null
+    version.
+    """
+
+    def __init__(
+        self,
+        path: str,
+        operations: Sequence[Operation],
+        listed: Sequence[tuple[int, Operation]],
+        written: frozenset[str],
+        forgotten: Forgotten = NOTHING,
+    ) -> None:
+        self.path = path
+        self.forgotten = forgotten
+        self.written = written
+        self.faults: list[HistoryFault] = []
+        self.generations: dict[int, Generation] = {0: Generation()}
+        self.refused: list[Operation] = []
+        self.attempts: defaultdict[str, list[Operation]] = defaultdict(list)
+        self.failed_puts: list[Operation] = []
+        self.spare: list[Operation] = []
+        self.sightings: list[Sighting] = []
+        self.currents: dict[tuple[int, int | None], Operation] = {}
+        self.version_deletes: defaultdict[int, list[Operation]] = defaultdict(list)
+        self.made_versions: dict[int, Operation] = {}
+        self.has_versions = any(each.kind == "mark" or each.of_version is not None for each in operations)
+        for number, operation in listed:
+            self.of(number).seen(operation)
+        for operation in operations:
+            self._sort(operation)
+
+    def fault(self, rule: str, text: str, *operations: Operation) -> None:
+        names = list(dict.fromkeys(operation.id for operation in operations))
+        if not any(fault.rule == rule and fault.operations == names for fault in self.faults):
+            self.faults.append(HistoryFault(key=self.path, rule=rule, text=text, operations=names))
+
+    def of(self, number: int) -> Generation:
+        found = self.generations.get(number)
+        if found is None:
+            found = self.generations[number] = Generation()
+        return found
+
+    def show(self, number: int, shown: Content, operation: Operation) -> None:
+        """Record the content that an answer shows for a generation; it must be the same in every answer."""
+        generation = self.of(number)
+        if generation.shown_by is None:
+            generation.shown_by = operation
+            generation.deleted, generation.etag, generation.sha256, generation.size_bytes = shown[:4]
+            generation.note, generation.modified = shown.note, shown.modified
+            return
+        known = generation.content
+        if shown == known:
+            return
+        for name, mine, other in zip(Content._fields, shown, known, strict=True):
+            if mine is not None and other is not None and mine != other:
+                self.fault(
+                    "one-content",
+                    f"generation {number} is one thing to {operation.id} ({name} {mine}) "
+                    f"and another to {generation.shown_by.id} ({name} {other})",
+                    operation,
+                    generation.shown_by,
+                )
+                return
+        generation.deleted = shown.deleted if generation.deleted is None else generation.deleted
+        generation.etag = generation.etag or shown.etag
+        generation.sha256 = generation.sha256 or shown.sha256
+        generation.size_bytes = shown.size_bytes if generation.size_bytes is None else generation.size_bytes
+        generation.note = generation.note or shown.note
+        generation.modified = generation.modified or shown.modified
+
+    def show_version(self, version: int, shown: Content, operation: Operation) -> None:
+        """Record a version: it is the content of the generation that names it. The null version has no such name."""
+        if version == NULL_VERSION:
+            return
+        self.made_versions.setdefault(version, operation)
+        self.of(version).answered(operation)
+        self.show(version, shown, operation)
+
+    def _sort(self, operation: Operation) -> None:
+        if operation.kind == "get":
+            if operation.outcome == "ok" and operation.generation is not None:
+                self._read(operation, operation.generation)
+            return
+        if operation.kind == "delete" and operation.of_version is not None and operation.outcome != "failed":
+            self.version_deletes[operation.of_version].append(operation)
+        if operation.outcome != "failed":
+            self.attempts[operation.write_id or operation.id].append(operation)
+        elif operation.status == PRECONDITION_FAILED or _is_other_generation(operation) or _found_nothing(operation):
+            self.refused.append(operation)
+        if operation.outcome == "failed" and operation.kind == "put":
+            self.failed_puts.append(operation)
+
+    def _read(self, operation: Operation, number: int) -> None:
+        self.of(number).seen(operation)
+        content = content_of(operation)
+        if operation.of_version is None:
+            if number > 0:
+                self.show(number, content, operation)
+            if self.has_versions or operation.version:
+                self.currents.setdefault((number, operation.version), operation)
+            if operation.version:
+                self.sightings.append(Sighting(operation.version, True, number, number, operation))
+                self.show_version(operation.version, content, operation)
+        elif operation.of_version != NULL_VERSION:
+            is_there = operation.version is not None
+            self.sightings.append(Sighting(operation.of_version, is_there, number, number, operation))
+            if is_there:
+                self.show_version(operation.of_version, content, operation)
+
+
+def content_of(operation: Operation) -> Content:
+    return Content(
+        operation.deleted, operation.etag, operation.sha256, operation.size_bytes, operation.note, operation.modified
+    )
+
+
+def _is_other_generation(operation: Operation) -> bool:
+    return operation.condition == "generation_is" and operation.status == CONFLICT
+
+
+def _found_nothing(operation: Operation) -> bool:
+    """Was it refused because there is nothing at its path? Not if it concerned a version, or the source of a copy."""
+    return operation.status == NEVER_WRITTEN and operation.source is None and operation.of_version is None

@@ -1,0 +1,367 @@
+"""Which write made which generation: from the writes' answers, else from what readers saw, else by elimination."""
+
+from bisect import bisect_left
+from collections import defaultdict, deque
+from collections.abc import Iterator
+from itertools import islice
+from typing import Final, NamedTuple
+
+from checker.history.amberio.generations import (
+    AFTER_ALL,
+    MAKES_A_VERSION,
+    NULL_VERSION,
+    Content,
+    Generation,
+    Known,
+    content_of,
+    returned_us,
+)
+from checker.history.amberio.operations import Operation
+from checker.history.amberio.order import Order
+
+HOLD_ON_OBJECTS_ONLY: Final = frozenset({"exists", "etag_is", "generation_is"})
+"""A delete with one of these conditions made the generation in its answer, unless it is the one that it found."""
+
+
+def settle(known: Known) -> None:
+    """Determine the write that made each generation, as far as possible, and which writes are left over."""
+    for attempts in known.attempts.values():
+        _settle_write(known, attempts)
+    _settle_tombstones(known)
+    _settle_by_content(known)
+    _settle_visited(known)
+    _settle_amended(known)
+
+
+def _settle_write(known: Known, attempts: list[Operation]) -> None:
+    """Settle all operations with one write id: a write, and later retries of it by clients."""
+    first = min(attempts, key=lambda operation: operation.invoke_us)
+    answered = [operation for operation in attempts if operation.outcome == "ok" and operation.generation is not None]
+    if not answered:
+        known.spare.append(first)
+    elif first.kind in MAKES_A_VERSION or first.kind == "tag":
+        _settle_made(known, first, answered)
+    else:
+        for operation in answered:
+            _settle_delete(known, operation)
+
+
+def _settle_delete(known: Known, operation: Operation) -> None:
+    number = operation.generation
+    assert number is not None
+    generation = known.of(number)
+    generation.seen(operation)
+    if number == 0:
+        return  # there was nothing to delete, ever
+    if operation.of_version is not None:
+        generation.visitors.append(operation)
+        return
+    known.show(number, content_of(operation), operation)
+    if not _found_it_deleted(operation):
+        generation.claimants.append(operation)
+
+
+def _settle_made(known: Known, first: Operation, answered: list[Operation]) -> None:
+    number = min(operation.generation or 0 for operation in answered)
+    for operation in answered:
+        assert operation.generation is not None
+        generation = known.of(operation.generation)
+        generation.answered(operation)
+        if operation.kind in MAKES_A_VERSION:
+            known.show(operation.generation, content_of(operation), operation)
+            _check_name(known, operation)
+        if operation.generation != number:
+            known.fault(
+                "write-once",
+                f"the write id {operation.write_id} was answered with generation {number}, "
+                f"and in {operation.id} with generation {operation.generation}",
+                *answered,
+            )
+            generation.begun = first
+    generation = known.of(number)
+    if generation.maker is not None:
+        known.fault(
+            "one-writer",
+            f"two writes both reported making generation {number}: {generation.maker.id}, {first.id}",
+            generation.maker,
+            first,
+        )
+    generation.maker = generation.begun = first
+
+
+def _check_name(known: Known, operation: Operation) -> None:
+    """A versioned write makes a version named by its generation; any other write makes the null version."""
+    version = operation.version or NULL_VERSION
+    if version != (operation.generation if operation.versioned else NULL_VERSION):
+        known.fault(
+            "version-named",
+            f"{operation.id} ({operation.kind}) made generation {operation.generation} and was told that this is "
+            f"version {version or 'null'}",
+            operation,
+        )
+    elif version:
+        known.made_versions.setdefault(version, operation)
+
+
+def _settle_tombstones(known: Known) -> None:
+    """Find the maker of each tombstone: the claimant whose precondition held; without one, it may be any of them."""
+    unknown = min((each for each in known.spare if _may_delete(each)), key=_invoked_us, default=None)
+    late: list[Operation] = []
+    for number, generation in known.generations.items():
+        claimants = sorted(generation.claimants, key=_invoked_us)
+        if not claimants:
+            continue
+        if generation.maker is not None:
+            known.fault(
+                "one-writer",
+                f"generation {number} was written by {generation.maker.id} and deleted by {claimants[0].id}",
+                generation.maker,
+                claimants[0],
+            )
+            continue
+        certain = [operation for operation in claimants if operation.condition in HOLD_ON_OBJECTS_ONLY]
+        if len({operation.write_id for operation in certain}) > 1:
+            known.fault(
+                "one-writer",
+                f"two conditional deletes both reported making generation {number}: {certain[0].id}, {certain[1].id}",
+                *certain[:2],
+            )
+        others = [each for each in (unknown, *generation.visitors) if each is not None]
+        if certain:
+            generation.maker = generation.begun = certain[0]
+        elif len(claimants) == 1 and not others:
+            generation.maker = generation.begun = claimants[0]
+        else:
+            generation.begun = min((claimants[0], *others), key=_invoked_us)
+        # A delete that found a tombstone leaves no record, so a delayed attempt of it may still delete later.
+        late += [operation for operation in claimants if operation is not generation.begun]
+    known.spare += late
+
+
+def _settle_by_content(known: Known) -> None:
+    """Match puts of unknown outcome with the bodies that were read: a read shows which generation a put made."""
+    by_body: defaultdict[str, list[Operation]] = defaultdict(list)
+    for operation in sorted(known.spare, key=_invoked_us, reverse=True):
+        if operation.kind == "put" and operation.sha256 is not None:
+            by_body[operation.sha256].append(operation)
+    unique = {sha256 for sha256, candidates in by_body.items() if len(candidates) == 1}
+    is_shown_again = any(_may_show_again(each) for each in known.spare)
+    answered_by_us = _answered_by_us(known)
+    for number in sorted(known.generations):
+        generation = known.generations[number]
+        if generation.begun is not None or generation.deleted is not False or generation.sha256 is None:
+            continue
+        candidates = by_body.get(generation.sha256)
+        if candidates and (is_shown_again or generation.visitors):
+            continue  # that put may have made an earlier generation, whose body has reappeared here
+        if candidates:
+            # Any of them may have made it, so it may be as old as the first one. Take the last one that can have made
+            # it: it is the least useful for generations that nobody read.
+            generation.begun = candidates[-1]
+            generation.maker = generation.begun if generation.sha256 in unique else None
+            taken = next((each for each in candidates if each.invoke_us <= answered_by_us[number]), generation.begun)
+            candidates.remove(taken)
+            known.spare.remove(taken)
+        elif not _shows_again(known, number, generation):
+            _fault_unwritten_body(known, number, generation)
+
+
+def _answered_by_us(known: Known) -> dict[int, int]:
+    """The earliest time at which an answer had each generation, or a later one."""
+    answered_us, earliest_us = {}, AFTER_ALL
+    for number in sorted(known.generations, reverse=True):
+        first = known.generations[number].first_answered
+        earliest_us = min(earliest_us, AFTER_ALL if first is None else returned_us(first))
+        answered_us[number] = earliest_us
+    return answered_us
+
+
+def _shows_again(known: Known, number: int, generation: Generation) -> bool:
+    """Can this body, written before, have reappeared through a copy, a tag, or the delete of a newer version?"""
+    if generation.sha256 not in known.written:
+        return False
+    if generation.visitors:
+        return True
+    may = [each for each in known.spare if _may_show_again(each)]
+    return any(each.kind == "copy" or number not in known.made_versions for each in may)
+
+
+def _may_show_again(write: Operation) -> bool:
+    """May it make a generation whose body was written before?"""
+    return write.kind in ("copy", "tag") or write.of_version is not None
+
+
+def _fault_unwritten_body(known: Known, number: int, generation: Generation) -> None:
+    shown_by = generation.shown_by
+    assert shown_by is not None
+    generation.begun = shown_by  # so that it is reported only once
+    for other_number, other in known.generations.items():
+        if other is not generation and other.sha256 == generation.sha256 and other.maker is not None:
+            known.fault(
+                "write-once",
+                f"{shown_by.id} read the body of {other.maker.id} at generation {number}, "
+                f"but that write made generation {other_number}",
+                shown_by,
+                other.maker,
+            )
+            return
+    for failed in known.failed_puts:
+        if failed.sha256 == generation.sha256:
+            known.fault(
+                "failed-without-effect",
+                f"{shown_by.id} read the body of {failed.id} at generation {number}, but that write had failed "
+                f"(status {failed.status})",
+                shown_by,
+                failed,
+            )
+            return
+    known.fault(
+        "written-bytes",
+        f"{shown_by.id} read generation {number} with a body (sha256 {generation.sha256}) that no client wrote",
+        shown_by,
+    )
+
+
+def _settle_visited(known: Known) -> None:
+    """Generations that deletes of versions were answered with: made by one of those, or by an unknown write."""
+    earliest = min(known.spare, key=_invoked_us, default=None)
+    late: list[Operation] = []
+    for number, generation in known.generations.items():
+        visitors = sorted(generation.visitors, key=_invoked_us)
+        if not visitors:
+            continue
+        if generation.begun is None:
+            candidates = [*visitors, *([earliest] if earliest is not None else [])]
+            generation.begun = min(candidates, key=_invoked_us)
+            if len(candidates) == 1 and number not in known.made_versions:
+                generation.maker = visitors[0]
+        # The null version may come back, and then a delayed attempt would find it.
+        late += [each for each in visitors if each.of_version == NULL_VERSION and each is not generation.begun]
+    known.spare += late
+
+
+def _settle_amended(known: Known) -> None:
+    """A generation made by a tag has the same content as the one before it."""
+    for number in sorted(known.generations):
+        generation, before = known.generations[number], known.generations.get(number - 1)
+        if before is None or generation.maker is None or generation.maker.kind != "tag":
+            continue
+        pairs = zip(Content._fields, before.content, generation.content, strict=True)
+        for name, old, new in pairs:
+            if old is not None and new is not None and old != new:
+                known.fault(
+                    "content-kept",
+                    f"{generation.maker.id} (tag) made generation {number}, whose {name} is {new}; that of generation "
+                    f"{number - 1} is {old}",
+                    generation.maker,
+                    *(each.shown_by for each in (before, generation) if each.shown_by is not None),
+                )
+                break
+        else:
+            known.show(number, before.content, before.shown_by or generation.maker)
+            known.show(number - 1, generation.content, generation.shown_by or generation.maker)
+
+
+# -- generations that no answer accounts for
+
+
+class _Demand(NamedTuple):
+    """A generation that some write must have made before the first answer with it."""
+
+    number: int
+    deleted: bool | None
+    answered_us: int
+    answered_number: int
+    answered: Operation
+
+
+def check_unmade(order: Order) -> None:
+    """Generations without a known maker need enough leftover writes of unknown outcome that began in time."""
+    known = order.known
+    demands = []
+    for number in _unmade(order, len(known.spare) + 1):
+        answered_us, answered_number, answered = order.earliest_answered[bisect_left(order.numbers, number)]
+        assert answered is not None
+        demands.append(_Demand(number, _deleted(known, number), answered_us, answered_number, answered))
+    makes: dict[int, _Demand] = {}
+    spare = sorted(known.spare, key=_invoked_us)
+    for demand in demands:
+        if not _matched(demand, spare, makes):
+            what = "something" if demand.deleted is None else "a tombstone" if demand.deleted else "an object"
+            known.fault(
+                "written-once",
+                f"{demand.answered.id} ({demand.answered.kind}) returned generation {demand.answered_number}, but no "
+                f"write can have made generation {demand.number} ({what}) by then",
+                demand.answered,
+            )
+            return
+
+
+def _matched(demand: _Demand, spare: list[Operation], makes: dict[int, _Demand]) -> bool:
+    """Find a write for the demand, reassigning others if need be: one augmenting path of a maximum matching."""
+    taken_by: dict[int, tuple[_Demand, int | None]] = {}  # by write: its new demand, and what that gives up
+    waiting: deque[tuple[_Demand, int | None]] = deque([(demand, None)])
+    while waiting:
+        wants, gives_up = waiting.popleft()
+        for at, write in enumerate(spare):
+            if at in taken_by or write.invoke_us > wants.answered_us or not _may_make(write, wants):
+                continue
+            taken_by[at] = (wants, gives_up)
+            if at not in makes:
+                _move(at, taken_by, makes)
+                return True
+            waiting.append((makes[at], at))
+    return False
+
+
+def _move(free: int | None, taken_by: dict[int, tuple[_Demand, int | None]], makes: dict[int, _Demand]) -> None:
+    while free is not None:
+        demand, gives_up = taken_by[free]
+        makes[free] = demand
+        free = gives_up
+
+
+def _may_make(write: Operation, demand: _Demand) -> bool:
+    if demand.deleted is None or write.of_version is not None:
+        return True
+    return demand.deleted == _may_delete(write)
+
+
+def _may_delete(write: Operation) -> bool:
+    return write.kind in ("delete", "mark")
+
+
+def _deleted(known: Known, number: int) -> bool | None:
+    """Is this generation a tombstone? Judged by what was shown, or by what the next write must have found."""
+    generation, following = known.generations.get(number), known.generations.get(number + 1)
+    if generation is not None and generation.deleted is not None:
+        return generation.deleted
+    if following is not None and following.deleted and not known.has_versions:
+        return False
+    maker = following.maker if following is not None else None
+    if maker is None or maker.of_version is not None:
+        return None
+    return {"absent": True, "exists": False, "etag_is": False}.get(maker.condition)
+
+
+def _unmade(order: Order, limit: int) -> Iterator[int]:
+    previous = 0
+    left_out = order.known.forgotten.left_out
+    for number in order.numbers[1:]:
+        if number > previous + 1:
+            yield from islice((each for each in range(previous + 1, number) if each not in left_out), limit)
+        generation = order.known.generations[number]
+        if generation.begun is None and generation.first_answered is not None:
+            yield number
+        previous = number
+
+
+def _invoked_us(operation: Operation) -> int:
+    return operation.invoke_us
+
+
+def _found_it_deleted(delete: Operation) -> bool:
+    """Its condition holds on tombstones only, or on just this generation, so its answer is what it found."""
+    return delete.condition == "absent" or (
+        delete.condition == "generation_is" and delete.generation == delete.condition_generation
+    )

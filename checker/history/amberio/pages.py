@@ -1,0 +1,199 @@
+"""Checks lists against the pages in the nodes' traces, and those pages against the heads that were proposed.
+
+A node merges a page from the answers of the replicas, and records it in its trace: each path with its generation, etag
+and versions. So every entry of a page must be a head that some proposal for the path made, and a client's list must
+consist of pages that the answering node recorded while the client waited.
+
+A list with generations consists of consecutive pages and nothing else: each begins where the one before it ended. A
+list by S3 is assembled from pages: everything that it shows must be on them, and it must show what they all agree on.
+"""
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import groupby, pairwise
+from operator import attrgetter
+
+from checker.history.amberio.generations import NULL_VERSION
+from checker.history.amberio.operations import Operation
+from checker.history.amberio.traced import Item, Page, Served
+from checker.verdict import HistoryFault
+
+Span = tuple[int, int]
+Spans = Callable[[Operation], Span]
+"""The positions in the node's trace between which an operation was served."""
+Contents = set[tuple[str, int, bool, str | None]]
+"""Versions as they were proposed: path, id, whether it is a delete marker, and etag."""
+
+
+def check(served: Served, lists: Sequence[Operation], spans: Spans) -> Iterator[HistoryFault]:
+    """The faults of successful lists, and of all pages. The last page of each list belongs to that list alone."""
+    yield from _check_pages(served)
+    contents = _contents(served) if any(each.versions for each in lists) else set()
+    last_pages: defaultdict[str, list[tuple[Operation, Sequence[int]]]] = defaultdict(list)
+    for (after, before), operation in sorted(((spans(each), each) for each in lists), key=lambda each: each[0][::-1]):
+        pages = {
+            place: page
+            for place, page in served.pages.get((operation.node, operation.request), ())
+            if after < place < before and page.prefix.startswith(operation.path)
+        }
+        wrong = _out_of_order(operation) or _unexplained(operation, pages, contents)
+        wrong = wrong or _left_out(operation, pages) or _reordered(operation, pages)
+        if wrong:
+            yield _fault(operation, wrong)
+        elif operation.paths is not None:
+            own = [(place, page) for place, page in pages.items() if page.prefix == operation.path]
+            last_pages[operation.node].append((operation, _last_pages(operation.paths, own)))
+        else:
+            last_pages[operation.node].append((operation, list(pages)))
+    for node, own_pages in last_pages.items():
+        for operation in _without_a_last_page(own_pages):
+            yield _fault(operation, f"there are no such pages in the trace of {node} at that time")
+
+
+def check_sources(served: Served) -> Iterator[HistoryFault]:
+    """A page needs as many answers as a write does, and one from each set of replicas that may have taken a write.
+
+    An only copy may skip rotten rows, and traces no answer.
+    """
+    needed = min((max(writing, replicas - writing + 1) for replicas, writing in served.replication), default=1)
+    for (node, _), own in served.pages.items() if needed > 1 else ():
+        for page in (page for _, page in own if len(page.merged_from) < needed):
+            text = f"{node} has merged a page from {len(page.merged_from)} nodes, and needed {needed}"
+            yield HistoryFault(key=page.prefix, rule="merged", text=text)
+
+
+def _fault(operation: Operation, wrong: str) -> HistoryFault:
+    text = f"{operation.id} ({operation.kind}): {wrong}"
+    return HistoryFault(key=operation.path, rule="listed", text=text, operations=[operation.id])
+
+
+def _check_pages(served: Served) -> Iterator[HistoryFault]:
+    pages = [(node, item) for (node, _), own in served.pages.items() for _, page in own for item in page.items]
+    if not pages:
+        return
+    listed = {item[0] for _, item in pages}
+    proposed: defaultdict[str, set[tuple[object, ...]]] = defaultdict(set)
+    for (path, _), proposal in served.proposals.items():
+        if path in listed:
+            versions = proposal.versions
+            for shown in (versions, versions[-1:]):  # a list may omit older versions
+                proposed[path].add((proposal.generation, proposal.etag, proposal.deleted, shown))
+    for node, (path, *head) in pages:
+        if tuple(head) not in proposed[path]:
+            entry = f"generation {head[0]}, etag {head[1]} and the versions {head[3]}"
+            yield HistoryFault(key=path, rule="listed", text=f"{node} lists it with {entry}, which nobody proposed")
+
+
+def _out_of_order(operation: Operation) -> str:
+    """Keys must be in byte order, across pages too, and each occurs once, except for its versions, newest first."""
+    keys = [path.encode() for path, _ in operation.paths or operation.listed or ()]
+    for earlier, later in pairwise(keys):
+        if later <= earlier:
+            return f"{later.decode()} is listed after {earlier.decode()}"
+    # a page that goes on after the null version may find it in another place
+    with_null = {each.path for each in operation.versions or () if each.version == NULL_VERSION}
+    for one, other in pairwise(operation.versions or ()):
+        if one.path == other.path and one.path not in with_null and other.version >= one.version:
+            return f"version {other.version} of {one.path} is listed after version {one.version}"
+        if other.path.encode() < one.path.encode():
+            return f"{other.path} is listed after {one.path}"
+    return ""
+
+
+def _contents(served: Served) -> Contents:
+    """A proposal has the content of its latest version only, but each version was the latest when it was made."""
+    return {
+        (each.path, each.versions[-1], each.deleted, each.etag) for each in served.proposals.values() if each.versions
+    }
+
+
+def _unexplained(operation: Operation, pages: Mapping[int, Page], contents: Contents) -> str:
+    """The first thing in a list by S3 that is on none of the pages."""
+    where = f"in the trace of {operation.node} at that time"
+    if operation.paths is not None:
+        return ""
+    items = [item for page in pages.values() for item in page.items]
+    current = {(item.path, item.etag) for item in items if not item.deleted}
+    for path, etag in operation.listed or ():
+        if (path, etag) not in current:
+            return f"{path} with etag {etag} is on no page {where}"
+    versions = {(item.path, id, id == item.versions[-1]) for item in items for id in item.versions}
+    heads = {(item.path, item.versions[-1], item.deleted, item.etag) for item in items if item.versions}
+    for version in operation.versions or ():
+        if (version.path, version.version, version.is_latest) not in versions:
+            latest = "the latest" if version.is_latest else "an older one"
+            return f"{version.path} with version {version.version} as {latest} is on no page {where}"
+        shown = version.path, version.version, version.deleted, version.etag
+        content = "a delete marker" if version.deleted else f"etag {version.etag}"
+        if version.is_latest and shown not in heads:
+            return f"{version.path} with {content} as its latest version is on no page {where}"
+        if shown not in contents:
+            return f"{version.path} is listed with {content} as version {version.version}, which nobody proposed"
+    return ""
+
+
+def _left_out(operation: Operation, pages: Mapping[int, Page]) -> str:
+    """The first thing that a list by S3 lacks, whichever of the pages it was assembled from."""
+    paths = {path for path, _ in operation.listed or ()}
+    versions = {(each.path, each.version) for each in operation.versions or ()}
+    for item in dict.fromkeys(item for page in pages.values() for item in page.items):
+        lacks_object = operation.listed is not None and not item.deleted and item.path not in paths
+        lacks_version = operation.versions is not None and any((item.path, id) not in versions for id in item.versions)
+        if (lacks_object or lacks_version) and all(
+            item in page.items for page in pages.values() if _covers(page, item)
+        ):
+            what = item.path if lacks_object else f"a version of {item.path}"
+            return f"{what} is left out, though all pages in the trace of {operation.node} at that time have it"
+    return ""
+
+
+def _reordered(operation: Operation, pages: Mapping[int, Page]) -> str:
+    """The null version has no number to be sorted by. If a path did not change between pages, they have the order."""
+    for path, own in groupby(operation.versions or (), attrgetter("path")):
+        listed = [each.version for each in own]
+        traced = {item.versions for page in pages.values() for item in page.items if item.path == path}
+        is_whole = len(traced) == 1 and set(listed) == set(*traced)
+        if NULL_VERSION in listed and is_whole and tuple(reversed(listed)) not in traced:
+            return f"{path} is listed with the versions {listed}, and no page has them so"
+    return ""
+
+
+def _covers(page: Page, item: Item) -> bool:
+    is_after = page.after is None or item.path > page.after
+    return item.path.startswith(page.prefix) and is_after and (page.next_after is None or item.path <= page.next_after)
+
+
+def _last_pages(entries: Sequence[tuple[str, int]], pages: Sequence[tuple[int, Page]]) -> list[int]:
+    """Where a sequence of consecutive pages may end that adds up to exactly what the client received."""
+    last = []
+    follows: set[tuple[str | None, int]] = {(None, 0)}
+    """Where another page may continue: after which path, and how much of the list is covered by then."""
+    for place, page in pages:
+        own = [(item.path, item.generation) for item in page.items]
+        for count in [count for after, count in follows if after == page.after]:
+            if list(entries[count : count + len(own)]) != own:
+                continue
+            if page.next_after is not None:
+                follows.add((page.next_after, count + len(own)))
+            elif count + len(own) == len(entries):
+                last.append(place)
+    return last
+
+
+def _without_a_last_page(lists: Sequence[tuple[Operation, Sequence[int]]]) -> list[Operation]:
+    """Match lists one to one with the places where they may have ended; return the lists that are left without one.
+
+    Going through the lists in the order in which they ended, most find a free place at once.
+    """
+    owners: dict[int, int] = {}
+
+    def finds(number: int, tried: set[int]) -> bool:
+        for place in sorted(lists[number][1], key=owners.__contains__):  # free ones first
+            if place not in tried:
+                tried.add(place)
+                if place not in owners or finds(owners[place], tried):
+                    owners[place] = number
+                    return True
+        return False
+
+    return [operation for number, (operation, _) in enumerate(lists) if not finds(number, set())]

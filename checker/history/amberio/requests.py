@@ -1,0 +1,61 @@
+"""Checks what nodes did under each request id against the operation that was sent with it.
+
+`served.py` goes from each answer to its event. This goes the other way, and needs no write id, which S3 derives from
+what only the node knows.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from checker.history.amberio.operations import Operation
+from checker.history.amberio.traced import DECIDED, OPERATIONS, Served, TracedEvent, unserved
+from checker.run_file import ArchiveKeys
+from checker.trace.manifest import Answers
+from checker.verdict import HistoryFault
+
+
+def check(
+    served: Served, operations: Sequence[Operation], answers: Answers, archive: ArchiveKeys | None
+) -> Iterator[HistoryFault]:
+    """The requests that no client sent, and the writes that had another effect than their clients were told."""
+    sent = {each.request: each for each in operations if each.request}
+    for request, events in served.requests.items():
+        operation = sent.get(request)
+        nodes = (operation.node, *operation.tried) if operation else ()
+        if strange := next((node for node, _ in events if node not in nodes), None):
+            text = f"{strange} has served the request {request}, which no client sent there"
+            yield HistoryFault(key=events[0][1].path, rule="served", text=text)
+        elif operation and operation.is_write:
+            own = [event for _, event in events if event.path == operation.path]
+            yield from _check_effects(served, operation, own, answers)
+            if archive and answers.archived and archive.mode_of(operation.path) == "write_through":
+                yield from _check_archived(operation, [each for each in own if each.event == answers.archived])
+
+
+def _check_effects(
+    served: Served, write: Operation, events: Sequence[TracedEvent], answers: Answers
+) -> Iterator[HistoryFault]:
+    applied = [each for each in events if each.outcome == "applied" and _is_asked(served, write, each)]
+    made = sorted({each.generation for each in applied if each.event == answers.acknowledgement})
+    if len(made) > 1:
+        yield unserved(write, f"its request took effect more than once, as the generations {made}")
+    if write.outcome != "failed" or write.is_id_traced:
+        return
+    if made:
+        yield unserved(write, f"it failed with status {write.status}, but was applied as generation {made[0]}")
+    elif write.status not in DECIDED and any((each.path, each.write_id) in served.accepted for each in applied):
+        yield unserved(write, f"it failed with status {write.status}, but a replica has stored it")
+
+
+def _is_asked(served: Served, write: Operation, event: TracedEvent) -> bool:
+    """Not if the node first imports the object, or writes it again by itself: those have conditions of their own."""
+    proposal = served.proposals.get((event.path, event.known_by), event)
+    asked = write.condition, write.condition_generation or 0
+    has_condition = proposal.operation != "put" or asked == (proposal.condition, proposal.condition_generation)
+    return proposal.operation == OPERATIONS.get(write.kind, write.kind) and has_condition
+
+
+def _check_archived(write: Operation, confirmed: Sequence[TracedEvent]) -> Iterator[HistoryFault]:
+    """Not for uploads: a completion that is sent again ships without this event."""
+    is_due = write.outcome == "ok" and write.kind in ("put", "copy") and not write.parts
+    if is_due and not any(each.generation >= (write.generation or 0) for each in confirmed):
+        yield unserved(write, "it was written through, but no node waited for the archive")

@@ -1,0 +1,52 @@
+"""Writes that nodes make by themselves, and of which no client knows.
+
+The archive holds one version of each path. So before a path gets a version of its own, a node writes the null version
+again, unchanged, to have its body on the disks. That makes a generation, as changing the tags of an object does.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable
+
+from checker.history.amberio.operations import Operation
+from checker.history.amberio.traced import Served, TracedEvent
+
+CLIENT = "node"
+
+
+def rewrites(served: Served, operations: Iterable[Operation]) -> list[Operation]:
+    """The applied proposals that no client asked for and that changed no byte, as tags of unknown outcome."""
+    if not any(operation.versioned for operation in operations):
+        return []
+    proposed: defaultdict[tuple[str, int], list[TracedEvent]] = defaultdict(list)
+    for (path, _), proposal in served.proposals.items():
+        if proposal.outcome == "applied":
+            proposed[path, proposal.generation].append(proposal)
+    sent = {(operation.path, operation.sent_id) for operation in operations if operation.is_write}
+    return [
+        Operation(
+            client=CLIENT,
+            op=number,
+            kind="tag",
+            path=path,
+            invoke_us=0,
+            return_us=None,
+            outcome="unknown",
+            write_id=proposal.write_id,
+        )
+        for number, ((path, generation), proposals) in enumerate(proposed.items(), start=1)
+        for proposal in proposals
+        if (path, proposal.write_id) not in sent
+        and _changes_nothing(proposal)
+        and any(_has_same_body(proposal, before) for before in proposed.get((path, generation - 1), ()))
+    ]
+
+
+def _changes_nothing(proposal: TracedEvent) -> bool:
+    """Does it replace the null version, and only if nobody else has written since?"""
+    is_next = proposal.condition_generation == proposal.generation - 1
+    return proposal.operation == "put" and not proposal.versioned and proposal.condition == "generation_is" and is_next
+
+
+def _has_same_body(proposal: TracedEvent, before: TracedEvent) -> bool:
+    size_bytes = before.size_bytes if before.operation == "put" else proposal.size_bytes  # only puts have a size
+    return (proposal.etag, proposal.size_bytes) == (before.etag, size_bytes)

@@ -1,0 +1,249 @@
+"""Checks what each replica answered to lists, by its trace, against what it had accepted at that moment.
+
+The node that a client asks merges a page from the answers of the replicas, and so makes up for most replicas that leave
+something out. So clients may notice nothing, until they depend on just those replicas. For the same reason, a node that
+lost registers must not answer before it has caught up.
+
+The event of an answer has a digest of the paths in it, and the number of the last durable event on each disk that it
+includes. The replica's own durable events up to there say what the digest must be. The section `answers.scans` of the
+manifest names these events.
+
+The event of a page names the answers that it was merged from. What all of them have alike must be on it, with the
+exception in `_left_out`. Other paths may be: that depends on what was found when the replicas were asked for them.
+"""
+
+from bisect import bisect_left, bisect_right, insort
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import cache, reduce
+from operator import xor
+from pathlib import Path
+from typing import NamedTuple, cast
+
+import msgspec
+
+from checker.errors import CannotCheck
+from checker.history.amberio.traced import lines_of
+from checker.trace.manifest import Scans
+from checker.trace.slots import HASHES, HashName, slot_of
+from checker.verdict import HistoryFault
+
+Stamp = tuple[int, str]
+"""What a replica accepts has one, which no other value of the path has: here a number and a node."""
+
+
+class _Line(msgspec.Struct, gc=False):
+    """The fields of all these events. A step accepts a value with the stamp `accepted` if it has that, or else `stamp`.
+
+    The manifest names the field in which traces have `stamp`.
+    """
+
+    event: str
+    seq: int
+    commit: int = 0
+    disk: int = 1
+    path: str = ""
+    stamp: Stamp | None = None
+    accepted: Stamp | None = None
+    deleted: bool = False
+    versions: tuple[int, ...] = ()
+    slots: tuple[int, ...] | None = None
+    total_slots: int = 1
+    prefix: str = ""
+    after: str | None = None
+    until: str | None = None
+    with_markers: bool = False
+    as_of: tuple[tuple[int, int], ...] = ()
+    count: int = 0
+    digest: int = 0
+    cause: tuple[str, ...] = ()
+    next_after: str | None = None
+    items: tuple[tuple[str, int, str | None, bool, tuple[int, ...]], ...] = ()
+
+
+class _Row(NamedTuple):
+    """What a replica has accepted for a path: an object, or a delete marker. `digest` is its part of an answer's."""
+
+    path: str
+    stamp: Stamp
+    digest: int
+    is_marker: bool
+
+
+class _Merged(NamedTuple):
+    """An answer that became part of a page, and the paths of objects that it had, with their stamps."""
+
+    node: str
+    answer: _Line
+    objects: Mapping[str, Stamp]
+
+
+class _Disk:
+    """What a replica has accepted on one disk, without tombstones."""
+
+    def __init__(self, hash_name: HashName) -> None:
+        self._hash_name = hash_name
+        self._paths: list[str] = []
+        self._rows: dict[str, _Row] = {}
+
+    def accept(self, path: str, stamp: Stamp | None, *, is_marker: bool) -> None:
+        """Record what was accepted last; None if it is nothing, or a tombstone."""
+        if stamp is None:
+            if self._rows.pop(path, None) is not None:
+                del self._paths[bisect_left(self._paths, path)]
+            return
+        if path not in self._rows:
+            insort(self._paths, path)
+        digest = HASHES[self._hash_name](f"{stamp[0]} {stamp[1]} {path}".encode())
+        self._rows[path] = _Row(path, stamp, digest, is_marker)
+
+    def lose(self, slots: tuple[int, ...] | None, total_slots: int) -> None:
+        for path in list(self._paths):
+            if slots is None or slot_of(path, total_slots, self._hash_name) in slots:
+                self.accept(path, None, is_marker=False)
+
+    def shown(self, scan: _Line) -> Iterator[_Row]:
+        """The rows that the answer must have."""
+        first = bisect_left(self._paths, scan.prefix)
+        if scan.after is not None:
+            first = max(first, bisect_right(self._paths, scan.after))
+        end = len(self._paths) if scan.until is None else bisect_right(self._paths, scan.until)
+        for path in self._paths[first:end]:
+            if not path.startswith(scan.prefix):
+                return
+            if scan.with_markers or not self._rows[path].is_marker:
+                yield self._rows[path]
+
+
+@cache
+def _decoder(stamp_field: str) -> Callable[[bytes], _Line]:
+    stamp = ("stamp", Stamp | None, msgspec.field(name=stamp_field, default=None))
+    line = msgspec.defstruct("Line", [stamp], bases=(_Line,), gc=False)
+    return msgspec.json.Decoder(cast(type[_Line], line)).decode
+
+
+def check(run: Path, scans: Scans, page: str | None = None, internal: str | None = None) -> Iterator[HistoryFault]:
+    """The answers that do not have what the replica had accepted, and pages without what the answers had.
+
+    `page` is the event of a page, and no page has paths that begin with `internal`. Raises CannotCheck.
+    """
+    decode = _decoder(scans.stamp)
+    pages: list[tuple[str, _Line]] = []
+    merged: dict[str, _Merged] = {}
+    deleted: defaultdict[str, list[Stamp]] = defaultdict(list)
+    files: defaultdict[str, list[tuple[int, Path]]] = defaultdict(list)
+    for file in run.glob("traces/*.ndjson"):
+        node, _, incarnation = file.stem.rpartition(".")
+        files[node].append((int(incarnation), file))
+    names = (scans.answer, scans.lose, scans.back, *scans.steps, *([page] if page else []))
+    for node, own in sorted(files.items()):
+        disks: defaultdict[int, _Disk] = defaultdict(lambda: _Disk(scans.hash))
+        for _, file in sorted(own):
+            text = file.read_bytes()
+            lines = [_read(file, text, start, line, decode) for start, line in lines_of(text, names)]
+            back = [(line.disk, line.commit) for line in lines if line.event == scans.back]
+            for line in lines:
+                if line.deleted and (stamp := line.accepted or line.stamp):
+                    deleted[line.path].append(stamp)
+            pages += [(node, line) for line in lines if line.event == page]
+            for answer, found in _in_order(lines, disks, scans):
+                shown = {row.path: row.digest for row in found}
+                objects = {row.path: row.stamp for row in found if not row.is_marker}
+                merged[f"{file.stem}.{answer.seq}"] = _Merged(node, answer, objects)
+                as_of = dict(answer.as_of)
+                is_early = any(as_of.get(disk, commit) < commit for disk, commit in back)
+                wrong = "before it had caught up with what it lost" if is_early else _difference(answer, shown)
+                if wrong and not _is_cut_off(answer, text, decode):
+                    subject = f"{node} answered a list with {answer.count} paths ({file.stem}.{answer.seq})"
+                    yield HistoryFault(key=answer.prefix, rule="scanned", text=f"{subject}, {wrong}")
+    for node, line in pages:
+        answers = [merged[cause] for cause in line.cause if cause in merged]
+        missing = _left_out(line, answers, internal, node, deleted)
+        if missing is not None:
+            wrong = f"{node} left {missing} out of a page, though all answers that it was merged from had it alike"
+            yield HistoryFault(key=missing, rule="merged", text=wrong)
+
+
+def _left_out(
+    page: _Line, answers: Sequence[_Merged], internal: str | None, node: str, deleted: Mapping[str, Sequence[Stamp]]
+) -> str | None:
+    """The first path that is missing on a node's page, though all answers that cover it have it alike.
+
+    Without its own answer, the node may have to ask for the heads again, and find a later deletion by then.
+    `deleted` has the stamps of each path's deletions.
+    """
+    listed = {item[0] for item in page.items}
+    for path in sorted({path for each in answers for path in each.objects} - listed):
+        is_on_page = (page.after is None or path > page.after) and (page.next_after is None or path <= page.next_after)
+        if not is_on_page or (internal and path.startswith(internal)):
+            continue
+        covering = [each for each in answers if _covers(each.answer, path)]
+        stamps = {each.objects.get(path) for each in covering}
+        if len(stamps) != 1 or (stamp := stamps.pop()) is None:
+            continue
+        if any(each.node == node for each in covering) or all(at < stamp for at in deleted.get(path, ())):
+            return path
+    return None
+
+
+def _covers(answer: _Line, path: str) -> bool:
+    return (answer.after is None or path > answer.after) and (answer.until is None or path <= answer.until)
+
+
+def _read(file: Path, text: bytes, start: int, line: bytes, decode: Callable[[bytes], _Line]) -> _Line:
+    try:
+        return decode(line)
+    except msgspec.MsgspecError as error:
+        number = text.count(b"\n", 0, start) + 1
+        raise CannotCheck(f"{file}:{number}: {error}") from None
+
+
+def _in_order(
+    lines: Sequence[_Line], disks: defaultdict[int, _Disk], scans: Scans
+) -> Iterator[tuple[_Line, list[_Row]]]:
+    """Take the disks through the steps of one incarnation; yields each answer with the paths that it must have.
+
+    The line of an answer may be before those of steps that it includes, or after those of steps that it does not.
+    """
+    answers = [line for line in lines if line.event == scans.answer]
+    shown: list[list[_Row]] = [[] for _ in answers]
+    moments: defaultdict[int, list[tuple[int, bool, int]]] = defaultdict(list)
+    for place, line in enumerate(lines):
+        if line.event == scans.lose:  # before any step in these slots
+            for disk in disks.values():
+                disk.lose(line.slots, line.total_slots)
+        elif line.event in scans.steps:
+            moments[line.disk].append((line.commit, False, place))
+    for place, answer in enumerate(answers):
+        for number, commit in answer.as_of:
+            moments[number].append((commit, True, place))
+    for number, own in moments.items():
+        disk = disks[number]
+        for _, is_answer, place in sorted(own):
+            if is_answer:
+                shown[place] += disk.shown(answers[place])
+                continue
+            step = lines[place]
+            disk.accept(step.path, (step.accepted or step.stamp) if step.versions else None, is_marker=step.deleted)
+    yield from zip(answers, shown, strict=True)
+
+
+def _difference(answer: _Line, shown: dict[str, int]) -> str:
+    """What is wrong with the answer; "" if nothing is."""
+    whole = reduce(xor, shown.values(), 0)
+    if answer.digest == whole and answer.count == len(shown):
+        return ""
+    missing = next((path for path, digest in shown.items() if answer.digest == whole ^ digest), None)
+    if missing is not None and answer.count == len(shown) - 1:
+        return f"without {missing}, which it had accepted"
+    return f"and they are not the {len(shown)} that it had accepted, or not as it had accepted them"
+
+
+def _is_cut_off(answer: _Line, text: bytes, decode: Callable[[bytes], _Line]) -> bool:
+    """Was the node killed for good before its trace had all steps that the answer includes?"""
+    last: defaultdict[int, int] = defaultdict(int)
+    for line in text[: text.rfind(b"\n") + 1].splitlines():
+        if b'"commit":' in line:
+            step = decode(line)
+            last[step.disk] = step.commit
+    return any(commit > last[disk] for disk, commit in answer.as_of)

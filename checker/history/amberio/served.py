@@ -1,0 +1,344 @@
+"""Joins the clients' histories with the nodes' traces: each answer must come from an event of the node that gave it.
+
+A history alone shows that clients got consistent answers, and traces alone that the nodes followed the protocol. Only
+both together show that the answers reflect what the nodes did. So
+
+    a write that succeeded has an acknowledgement at the node that answered, for a proposal with its write id, and that
+    proposal matches the answer (generation, etag) and the request (condition);
+    if it was replayed, the answer matches the proposal that applied it;
+    a write takes effect once, though it may be proposed several times;
+    a write that failed has no acknowledged effect, and one that was refused has the outcome that its status means;
+    one that failed without a decision is stored on no replica, as a later read could still make it take effect;
+    a read has an event at the node that answered, at the generation in the answer, which it shares with no other read,
+    and what it returned was proposed as that generation.
+
+The section `answers` of the manifest names these events. They must have the operation's request id, if it has one.
+
+When did the event happen? The nodes' clocks may be wrong, so they are not used. The order of a node's own lines is
+reliable: an operation's event comes after those of all operations that had returned before it was invoked, and before
+those of all that were invoked after it returned.
+"""
+
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from heapq import heappop, heappush
+from itertools import pairwise
+from typing import Final
+
+from checker.history.amberio import contents, pages
+from checker.history.amberio.generations import NULL_VERSION, PRECONDITION_FAILED
+from checker.history.amberio.operations import Operation
+from checker.history.amberio.traced import DECIDED, OPERATIONS, Acknowledged, Served, TracedEvent, unserved
+from checker.trace.manifest import Answers
+from checker.verdict import HistoryFault
+
+_NEVER: Final = 1 << 62
+Span = tuple[int, int]
+"""The first and the last event that may be an operation's own: a write may be sent, and acknowledged, several times."""
+
+LISTS: Final = ("list", "list_versions")
+
+
+def check(served: Served, operations: Sequence[Operation], answers: Answers) -> list[HistoryFault]:
+    """The answers that no event in the run's traces accounts for. Operations that name no node are not judged."""
+    judged = [operation for operation in operations if operation.node]
+    if not judged:
+        return []
+    faults: list[HistoryFault] = []
+    pinned: defaultdict[str, list[tuple[Operation, Span]]] = defaultdict(list)
+    writes = [operation for operation in judged if operation.is_write]
+    decided = [write for write in writes if write.outcome == "ok" or _is_decided(write)]
+    for write in decided:
+        if found := served.answered(write):
+            faults += _check_write(served, write, found)
+            pinned[write.node].append((write, (found[0].place, found[-1].place)))
+    faults += _check_failed(served, writes)
+    faults += _check_given_up(served, writes)
+    all_writes = [operation for operation in operations if operation.is_write]
+    faults += _check_unasked(served, all_writes, answers)
+    faults += _check_once(served, all_writes)
+    faults += _check_retries(served, all_writes, answers.remembered_writes)
+    windows = {node: _Windows(pinned[node]) for node in sorted({operation.node for operation in judged})}
+    for node, own_writes in pinned.items():
+        faults += _check_times(windows[node], own_writes)
+    for write in decided:
+        faults += _check_acknowledged(served, write, windows[write.node])
+    for write in filter(_is_refusal_without_id, writes):
+        faults += _check_refusal(served, write, windows[write.node])
+    reads: defaultdict[tuple[str, str, str], list[Operation]] = defaultdict(list)
+    for operation in judged:
+        if operation.kind == "get" and operation.outcome == "ok":
+            reads[operation.node, operation.path, operation.request].append(operation)
+    for key, own in reads.items():
+        faults += _check_reads(served.reads.get(key, []), own, windows[key[0]])
+    faults += (unserved(read, text) for read, text in contents.check(served, judged))
+    if answers.list is not None:
+        lists = [each for each in judged if each.kind in LISTS and each.outcome == "ok"]
+        faults += pages.check(served, lists, lambda each: windows[each.node].of(each))
+    return faults
+
+
+def is_looked_for(operation: Operation) -> bool:
+    """Must this answer have an event? A node may fail a request before it takes any step."""
+    return operation.outcome == "ok" or _is_decided(operation) or _needs_refusal(operation)
+
+
+def _is_decided(write: Operation) -> bool:
+    return write.is_write and write.outcome == "failed" and write.status in DECIDED and write.is_id_traced
+
+
+def _is_refusal_without_id(write: Operation) -> bool:
+    return write.is_write and write.outcome == "failed" and write.status in DECIDED and not write.is_id_traced
+
+
+def _needs_refusal(write: Operation) -> bool:
+    """An upload may fail before the request that completes it: it may be gone, or the source of a part has changed."""
+    may_fail_early = write.parts and (write.source or write.status != PRECONDITION_FAILED)
+    return _is_refusal_without_id(write) and not may_fail_early
+
+
+def _check_write(served: Served, write: Operation, found: Sequence[Acknowledged]) -> Iterator[HistoryFault]:
+    """A decided write must match one of the attempts that its node acknowledged."""
+    differences = [_differences(served, write, each) for each in found]
+    if all(differences):
+        yield from (unserved(write, text) for text in differences[-1])
+
+
+def _check_acknowledged(served: Served, write: Operation, windows: "_Windows") -> Iterator[HistoryFault]:
+    if not served.answered(write) and not _was_complete(served, write, windows):
+        what = "it succeeded" if write.outcome == "ok" else f"it failed with status {write.status}"
+        yield unserved(write, f"{write.node} answered that {what}, but its trace acknowledges no such write")
+
+
+def _was_complete(served: Served, write: Operation, windows: "_Windows") -> bool:
+    """May it be an upload that was already complete? The node finds that out by a read, and writes nothing."""
+    generation, (after, before) = write.generation or 0, windows.of(write)
+    reads = served.reads.get((write.node, write.path, write.request), ())
+    is_read = any(found >= generation and after < place < before for place, found in reads)
+    return write.parts > 0 and is_read and bool(_makers(served, write))
+
+
+def _makers(served: Served, write: Operation) -> list[TracedEvent]:
+    """The proposals, by any node, to make what this write was answered with."""
+    return [
+        proposal
+        for proposal in served.applied.get((write.path, write.generation or 0), ())
+        if proposal.operation == OPERATIONS.get(write.kind, write.kind) and write.etag in (None, proposal.etag)
+    ]
+
+
+def _differences(served: Served, write: Operation, found: Acknowledged) -> list[str]:
+    """The differences between the proposal and the client's request or answer."""
+    proposal = found.proposal
+    if write.outcome == "ok" and found.outcome == "refused":
+        return [f"{write.node} answered that it succeeded, but its trace says that it was refused"]
+    if write.outcome == "failed" and found.outcome not in DECIDED[write.status]:
+        return [f"{write.node} refused it with status {write.status}, but its trace says that it was {found.outcome}"]
+    if write.kind == "tag":  # the node reads the object, and adds a condition of its own
+        if proposal.operation != OPERATIONS["tag"] or write.of_version not in (None, proposal.version):
+            return [f"the trace of {write.node} has the {proposal.operation} of version {proposal.version} instead"]
+        return []
+    is_replay = write.outcome == "ok" and found.outcome == "replayed"
+    if is_replay and not _was_applied(served, write, found):
+        answer = f"generation {write.generation} and etag {write.etag}"
+        return [f"{write.node} replayed it with {answer}, but no trace has applied it so by then"]
+    compared: dict[str, tuple[object, object]] = {
+        "kind": (OPERATIONS.get(write.kind, write.kind), proposal.operation),
+        "condition": (write.condition, proposal.condition),
+        "condition's etag": (write.condition_etag, proposal.condition_etag),
+        "condition's generation": (write.condition_generation, proposal.condition_generation),
+        "version": (write.of_version or NULL_VERSION, proposal.version),
+        "versioning": (write.versioned, proposal.versioned),
+        "size": (write.size_bytes if proposal.operation == "put" else 0, proposal.size_bytes),
+    }
+    if found.outcome == "applied":
+        compared |= {"generation": (write.generation, found.generation), "etag": (write.etag, proposal.etag)}
+    elif found.outcome != "replayed" and write.generation:  # 0 may stand for a forgotten tombstone
+        compared["generation"] = write.generation, found.generation
+    return [
+        f"its {name} is {answered}, but {traced} in the trace of {write.node}"
+        for name, (answered, traced) in compared.items()
+        if answered is not None and (name, traced) != ("size", None) and answered != traced
+    ]
+
+
+def _was_applied(served: Served, write: Operation, replay: Acknowledged) -> bool:
+    """Is the answer to a retry what an earlier proposal under the same write id made?"""
+    return any(
+        first.write_id == replay.proposal.write_id and first.generation <= replay.generation
+        for first in _makers(served, write)
+    )
+
+
+def _check_once(served: Served, writes: Sequence[Operation]) -> Iterator[HistoryFault]:
+    """A write id makes one generation, and one more for each later write that used it: nodes forget old ids."""
+    by_id: defaultdict[tuple[str, str], list[Operation]] = defaultdict(list)
+    for write in writes:
+        by_id[write.path, write.sent_id].append(write)
+    made: defaultdict[tuple[str, str], set[int]] = defaultdict(set)
+    for (_, path, write_id), acknowledged in served.writes.items():
+        made[path, write_id].update(each.generation for each in acknowledged if each.outcome == "applied")
+    for key, own in by_id.items():
+        # a delete may be answered with a tombstone that it only found
+        answered = {each.generation or 0 for each in own if each.outcome == "ok" and each.kind == "put"}
+        generations = made[key] | answered
+        if made[key] and len(generations) > 1 + sum(bool(each.used_id) for each in own):
+            yield unserved(own[0], f"it took effect more than once, as the generations {sorted(generations)}")
+
+
+def _check_retries(served: Served, writes: Sequence[Operation], remembered_writes: int) -> Iterator[HistoryFault]:
+    """The same put under the same id is not applied again while its path must remember it, even if it is sent anew."""
+    made: defaultdict[tuple[str, str, str | None], set[int]] = defaultdict(set)
+    for (_, path, write_id), acknowledged in served.writes.items():
+        for each in acknowledged:
+            if each.outcome == "applied" and each.proposal.operation == "put":
+                made[path, write_id, each.proposal.etag].add(each.generation)
+    resent = {(write.path, write.sent_id): write for write in writes if write.used_id}
+    for (path, write_id, _), generations in made.items():
+        for first, second in pairwise(sorted(generations)) if (path, write_id) in resent else ():
+            between = (each for number in range(first, second) for each in served.applied.get((path, number), ()))
+            if second - first <= remembered_writes and not any(each.operation == "delete" for each in between):
+                yield unserved(resent[path, write_id], f"it was applied again, as the generations {first} and {second}")
+
+
+def _check_refusal(served: Served, write: Operation, windows: "_Windows") -> Iterator[HistoryFault]:
+    """Without a write id to find it by, the node must have acknowledged a refusal, or have decided by a read.
+
+    A read does not count if the node went on to propose the refusal: then it has to wait for the acknowledgement.
+    """
+    after, before = windows.of(write)
+    key = write.node, write.path, write.request
+    if key not in served.declined and not _needs_refusal(write):
+        return
+    places = [
+        place for place, outcome in served.outcomes.get(key, ()) if outcome in ("refused", *DECIDED[write.status])
+    ]
+    for path in (write.path, write.source or write.path):
+        reads = served.reads.get((write.node, path, write.request), ())
+        places += (place for place, _ in reads if place > served.declined.get(key, -1))
+    if not any(after < place < before for place in places):
+        yield unserved(write, f"{write.node} refused it, but its trace has no refusal or read of the path at that time")
+
+
+def _check_times(windows: "_Windows", writes: Sequence[tuple[Operation, Span]]) -> Iterator[HistoryFault]:
+    """A write must be acknowledged while its client waits, as far as the node's other answers show.
+
+    If one is acknowledged too late, another one is too early, so one side of the window is enough.
+    """
+    for write, (_, last) in writes:
+        after, _ = windows.of(write)
+        if last <= after:
+            yield unserved(write, f"{write.node} answered, but its trace acknowledges the write at another time")
+
+
+def _check_unasked(served: Served, writes: Sequence[Operation], answers: Answers) -> Iterator[HistoryFault]:
+    """If the traces have the clients' write ids, each write that took effect must be as a client sent it.
+
+    That includes attempts that no node acknowledged, as a later one completed them.
+    """
+    if not all(write.is_id_traced for write in writes):
+        return
+    sent = {(write.path, write.sent_id) for write in writes}
+    sizes: defaultdict[tuple[str, str], set[int | None]] = defaultdict(set)
+    for write in writes:
+        sizes[write.path, write.sent_id].add(write.size_bytes)
+    for (path, _), proposal in served.proposals.items():
+        if proposal.outcome not in ("", "applied") or (answers.internal and path.startswith(answers.internal)):
+            continue
+        if proposal.write_id and (path, proposal.write_id) not in sent:
+            text = (
+                f"the traces have a {proposal.operation} under the write id {proposal.write_id}, which no client sent"
+            )
+            yield HistoryFault(key=path, rule="served", text=text)
+        sent_bytes = sizes.get((path, proposal.write_id or ""), {None})
+        is_known = proposal.operation == "put" and None not in sent_bytes
+        if is_known and proposal.size_bytes not in {None, *sent_bytes}:
+            text = f"the traces have {proposal.write_id} with {proposal.size_bytes} bytes, which no client sent"
+            yield HistoryFault(key=path, rule="served", text=text)
+
+
+def _check_failed(served: Served, writes: Sequence[Operation]) -> Iterator[HistoryFault]:
+    """A failed write must have no effect, unless it was sent again and may have succeeded then."""
+    may_have_effect = {write.sent_id for write in writes if write.outcome != "failed"}
+    for write in writes:
+        if write.outcome != "failed" or not write.is_id_traced or write.sent_id in may_have_effect:
+            continue
+        for node in sorted(served.nodes):
+            for found in served.writes.get((node, write.path, write.sent_id), ()):
+                if found.outcome == "applied":
+                    text = f"it failed with status {write.status}, but {node} acknowledges it as {found.generation}"
+                    yield unserved(write, text)
+
+
+def _check_given_up(served: Served, writes: Sequence[Operation]) -> Iterator[HistoryFault]:
+    """A refusal is a decision, and supersedes earlier attempts. Other errors do not, so the outcome is unknown."""
+    excused = {write.sent_id for write in writes if write.outcome != "failed" or write.status in DECIDED}
+    for write in (each for each in writes if each.is_id_traced and each.sent_id not in excused):
+        if node := served.accepted.get((write.path, write.sent_id)):
+            yield unserved(write, f"it failed with status {write.status}, but {node} has stored it")
+
+
+class _Windows:
+    """The interval of a node's events in which an operation must have been served."""
+
+    def __init__(self, pinned: Sequence[tuple[Operation, Span]]) -> None:
+        """`pinned` are operations, each with the first and the last place that its own event may have."""
+        returned = sorted((write.return_us or _NEVER, first) for write, (first, _) in pinned)
+        invoked = sorted((write.invoke_us, last) for write, (_, last) in pinned)
+        self._returned_us = [at for at, _ in returned]
+        self._invoked_us = [at for at, _ in invoked]
+        self._last, self._first = [-1], [_NEVER]
+        for _, place in returned:
+            self._last.append(max(self._last[-1], place))
+        for _, place in reversed(invoked):
+            self._first.append(min(self._first[-1], place))
+        self._first.reverse()
+
+    def of(self, operation: Operation) -> Span:
+        """The places between which the operation's event must be."""
+        assert operation.return_us is not None
+        before = bisect_left(self._returned_us, operation.invoke_us)
+        after = bisect_right(self._invoked_us, operation.return_us)
+        return self._last[before], self._first[after]
+
+
+def _check_reads(
+    events: Sequence[tuple[int, int]], reads: Sequence[Operation], windows: _Windows
+) -> Iterator[HistoryFault]:
+    """Match the reads of a path at a node with events, one to one; a fault for each read that is left without one.
+
+    An answer without a generation fits any event that the others leave. So does generation 0: after a tombstone was
+    forgotten, "nothing" is answered so, though the register continues above it.
+    """
+    places: defaultdict[int, list[int]] = defaultdict(list)
+    for place, generation in sorted(events):
+        places[generation].append(place)
+    by_generation: defaultdict[int, list[Operation]] = defaultdict(list)
+    for read in reads:
+        by_generation[read.generation or 0].append(read)
+    without = by_generation.pop(0, [])
+    left = [read for generation, own in by_generation.items() for read in _unmatched(places[generation], own, windows)]
+    for read in left:
+        what = f"generation {read.generation}"
+        yield unserved(read, f"{read.node} answered, but its trace has no read of {what} at that time")
+    if without and not left:
+        for read in _unmatched(sorted(place for place, _ in events), reads, windows):
+            yield unserved(read, f"{read.node} answered, but its trace has too few reads of the path at that time")
+
+
+def _unmatched(places: Sequence[int], reads: Sequence[Operation], windows: _Windows) -> list[Operation]:
+    """Match reads with events, one to one: each event goes to the read whose window ends first, which is optimal."""
+    waiting = sorted(((*windows.of(read), number) for number, read in enumerate(reads)), reverse=True)
+    open_now: list[tuple[int, int]] = []
+    left = []
+    for place in places:
+        while waiting and waiting[-1][0] < place:
+            _, end, number = waiting.pop()
+            heappush(open_now, (end, number))
+        while open_now and open_now[0][0] < place:
+            left.append(heappop(open_now)[1])
+        if open_now:
+            heappop(open_now)
+    left += [number for _, number in open_now] + [number for _, _, number in waiting]
+    return [reads[number] for number in sorted(left)]

@@ -1,0 +1,257 @@
+"""What each node answered, according to its own trace: acknowledged writes, reads and lists, in the node's order.
+
+The section `answers` of the manifest names these events. `served.py` checks the clients' histories against them.
+"""
+
+import re
+from collections import defaultdict
+from collections.abc import Hashable, Iterable, Iterator, Sequence
+from functools import cache, cached_property
+from itertools import chain
+from pathlib import Path
+from typing import Any, Final, NamedTuple, Protocol
+
+import msgspec
+
+from checker.errors import CannotCheck
+from checker.history.amberio.generations import CONFLICT, GONE, NEVER_WRITTEN, PRECONDITION_FAILED
+from checker.history.amberio.operations import Operation
+from checker.trace.manifest import Answers
+from checker.verdict import HistoryFault
+
+OPERATIONS: Final = {"copy": "put", "tag": "amend"}
+"""The names of clients' operations in proposals, where they differ."""
+DECIDED: Final[dict[int | None, tuple[str, ...]]] = {
+    NEVER_WRITTEN: ("unchanged",),
+    GONE: ("unchanged",),
+    CONFLICT: ("refused", "replayed"),
+    PRECONDITION_FAILED: ("refused",),
+}
+"""Statuses of writes that failed because of what the replicas agreed that they found, and the outcomes behind each."""
+
+
+class Item(NamedTuple):
+    """A path on a page of a list, with its head."""
+
+    path: str
+    generation: int
+    etag: str | None
+    deleted: bool
+    versions: tuple[int, ...]
+
+
+class Page(NamedTuple):
+    """A page of a list: paths that start with `prefix` and follow `after`, up to `next_after` if there are more.
+
+    `merged_from` has the nodes whose answers its event names.
+    """
+
+    prefix: str
+    after: str | None
+    next_after: str | None
+    items: tuple[Item, ...]
+    merged_from: frozenset[str] = frozenset()
+
+
+class TracedEvent(Protocol):
+    """The fields of a trace line that are needed here. `known_by` links an acknowledgement to its proposal."""
+
+    event: str
+    cause: tuple[str, ...]
+    request: str
+    replicas: tuple[str, ...]
+    write_replicas: int
+    path: str
+    generation: int
+    known_by: Hashable
+    operation: str
+    condition: str
+    condition_etag: str | None
+    condition_generation: int
+    versioned: bool
+    version: int
+    size_bytes: int | None
+    write_id: str | None
+    etag: str | None
+    deleted: bool
+    versions: tuple[int, ...]
+    outcome: str
+    prefix: str
+    after: str | None
+    next_after: str | None
+    items: tuple[Item, ...]
+
+
+class Acknowledged(NamedTuple):
+    """A proposal that was answered, whether it took effect or not, and the place of the acknowledgement."""
+
+    place: int
+    outcome: str
+    generation: int
+    proposal: TracedEvent
+    request: str
+
+
+class Served:
+    """What each node served, by its trace. A place orders the events of one node across all its incarnations."""
+
+    def __init__(self, run: Path, answers: Answers) -> None:
+        self.writes: defaultdict[tuple[str, str, str], list[Acknowledged]] = defaultdict(list)
+        """By node, path and write id."""
+        self.made: defaultdict[tuple[str, str, int], list[Acknowledged]] = defaultdict(list)
+        """By node, path and generation."""
+        self.reads: defaultdict[tuple[str, str, str], list[tuple[int, int]]] = defaultdict(list)
+        """Place and generation, by node, path and request id."""
+        self.pages: defaultdict[tuple[str, str], list[tuple[int, Page]]] = defaultdict(list)
+        """Place and page, by node and request id."""
+        self.nodes: set[str] = set()
+        self.proposals: dict[tuple[str, Hashable], TracedEvent] = {}
+        """By path and the value of `known_by`."""
+        self.applied: defaultdict[tuple[str, int], list[TracedEvent]] = defaultdict(list)
+        """The proposals to make a generation, by path and generation. At most one of each was chosen."""
+        self.outcomes: defaultdict[tuple[str, str, str], list[tuple[int, str]]] = defaultdict(list)
+        """Place and outcome of each acknowledged write, by node, path and request id."""
+        self.declined: dict[tuple[str, str, str], int] = {}
+        """The place of the last proposal not to apply a write, by node, path and request id, if there is an id."""
+        self.requests: defaultdict[str, list[tuple[str, TracedEvent]]] = defaultdict(list)
+        """The events with each request id, and their nodes."""
+        self.replication: set[tuple[int, int]] = set()
+        """As reads had them: the number of replicas, and how many of them a write needs."""
+        self._run, self._answers = run, answers
+        self._join(self._read())
+
+    def _read(self) -> list[tuple[str, int, TracedEvent]]:
+        """Take in all events but the acknowledgements, which are returned."""
+        answers = self._answers
+        acknowledged: list[tuple[str, int, TracedEvent]] = []
+        kinds = (
+            *answers.proposals,
+            answers.acknowledgement,
+            answers.read,
+            *filter(None, (answers.list, answers.archived)),
+        )
+        for node, place, event in _events(self._run, answers, kinds):
+            self.nodes.add(node)
+            if event.request:
+                self.requests[event.request].append((node, event))
+            if event.event == answers.acknowledgement:
+                acknowledged.append((node, place, event))
+            elif event.event == answers.read:
+                self.reads[node, event.path, event.request].append((place, event.generation))
+                if event.replicas and event.write_replicas:
+                    self.replication.add((len(event.replicas), event.write_replicas))
+            elif event.event == answers.list:
+                nodes = frozenset(cause.rsplit(".", 2)[0] for cause in event.cause)
+                page = Page(event.prefix, event.after, event.next_after, event.items, nodes)
+                self.pages[node, event.request].append((place, page))
+            elif event.event != answers.archived:
+                self.proposals[event.path, event.known_by] = event
+                if event.outcome == "applied":
+                    self.applied[event.path, event.generation].append(event)
+                elif event.request and event.outcome and event.operation != answers.reading:
+                    self.declined[node, event.path, event.request] = place
+        return acknowledged
+
+    def _join(self, acknowledged: Sequence[tuple[str, int, TracedEvent]]) -> None:
+        """Take in each acknowledgement with its proposal."""
+        applied: defaultdict[tuple[str, str | None], set[int]] = defaultdict(set)
+        for each in chain.from_iterable(self.applied.values()):
+            applied[each.path, each.write_id].add(each.generation)
+        for node, place, event in acknowledged:
+            proposal = self.proposals.get((event.path, event.known_by))
+            if proposal is None:
+                continue  # the replay refuses that
+            if proposal.operation == self._answers.reading:
+                self.reads[node, event.path, event.request].append((place, event.generation))
+            else:
+                shown = Acknowledged(place, event.outcome, event.generation, proposal, event.request)
+                self.writes[node, event.path, proposal.write_id or ""].append(shown)
+                self.outcomes[node, event.path, event.request].append((place, event.outcome))
+                if event.outcome == "refused":
+                    continue
+                generations = {event.generation}
+                if event.outcome == "unchanged":  # a delete that found nothing: the generation is that of other paths
+                    generations.add(0)
+                if event.outcome == "replayed":  # a retry is answered with what the write made when it was applied
+                    generations = applied[event.path, proposal.write_id]
+                for generation in generations:
+                    self.made[node, event.path, generation].append(shown)
+
+    @cached_property
+    def accepted(self) -> dict[tuple[str, str | None], str]:
+        """A node that has stored a write, by path and write id. The traces are read again, as few runs need this."""
+        events = _events(self._run, self._answers, self._answers.acceptances)
+        return {(event.path, event.write_id): node for node, _, event in events if event.outcome in ("", "applied")}
+
+    def answered(self, write: Operation) -> Sequence[Acknowledged]:
+        """What the node that answered acknowledged of this write: found by write id, or by the generation answered."""
+        if write.is_id_traced:
+            found = self.writes.get((write.node, write.path, write.sent_id), ())
+        else:
+            found = self.made.get((write.node, write.path, write.generation or 0), ())
+        return [each for each in found if each.request == write.request]
+
+
+def unserved(operation: Operation, text: str) -> HistoryFault:
+    """The fault of an operation that the traces contradict."""
+    text = f"{operation.id} ({operation.kind}): {text}"
+    return HistoryFault(key=operation.path, rule="served", text=text, operations=[operation.id])
+
+
+def lines_of(text: bytes, kinds: Iterable[str]) -> Iterator[tuple[int, bytes]]:
+    """The whole lines of a trace that are events of these kinds, each with its offset."""
+    # a pattern that begins with a literal is several times faster than one that matches from the start of each line
+    for found in re.finditer(rf'"event": ?"(?:{"|".join(map(re.escape, kinds))})".*\n'.encode(), text):
+        start = text.rfind(b"\n", 0, found.start()) + 1
+        yield start, text[start : found.end()]
+
+
+@cache
+def _decoder(known_by: str, write_replicas: str) -> "msgspec.json.Decoder[Any]":
+    by = msgspec.field(default=None, name=known_by)
+    fields: list[tuple[str, Any] | tuple[str, Any, Any]] = [
+        ("event", str),
+        ("cause", tuple[str, ...], ()),
+        ("request", str, ""),
+        ("replicas", tuple[str, ...], ()),
+        ("write_replicas", int, msgspec.field(default=0, name=write_replicas)),
+        ("path", str, ""),
+        ("generation", int, 0),
+        ("known_by", tuple[int | str, ...] | int | str | None, by),
+        ("operation", str, ""),
+        ("condition", str, ""),
+        ("condition_etag", str | None, None),
+        ("condition_generation", int, 0),
+        ("versioned", bool, False),
+        ("version", int, 0),
+        ("size_bytes", int | None, None),
+        ("write_id", str | None, None),
+        ("etag", str | None, None),
+        ("deleted", bool, False),
+        ("versions", tuple[int, ...], ()),
+        ("outcome", str, ""),
+        ("prefix", str, ""),
+        ("after", str | None, None),
+        ("next_after", str | None, None),
+        ("items", tuple[Item, ...], ()),
+    ]
+    return msgspec.json.Decoder(msgspec.defstruct("Event", fields, gc=False))
+
+
+def _events(run: Path, answers: Answers, kinds: Sequence[str]) -> Iterator[tuple[str, int, TracedEvent]]:
+    """The events of these kinds, with their nodes and places, in each node's order."""
+    decode = _decoder(answers.known_by, answers.write_replicas).decode
+    files = []
+    for file in run.glob("traces/*.ndjson"):
+        node, _, incarnation = file.stem.rpartition(".")
+        files.append((node, int(incarnation), file))
+    before = 0
+    for node, _, file in sorted(files):
+        text = file.read_bytes()
+        for start, line in lines_of(text, kinds):
+            try:
+                yield node, before + start, decode(line)
+            except msgspec.MsgspecError as error:
+                number = text.count(b"\n", 0, start) + 1
+                raise CannotCheck(f"{file}:{number}: {error}") from None
+        before += len(text)

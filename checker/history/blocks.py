@@ -1,0 +1,205 @@
+"""Judges what clients saw of a block device, block by block. docs/verify/block-devices.md explains the promises.
+
+Each write stores its own number, so a read identifies the writes that it saw. A read is wrong if, for one of those,
+there is evidence that the block had other content after that write had ended and before the read began. Each promise
+adds one kind of evidence. Concurrent and unanswered requests may take effect in any order, so no honest device is
+accused.
+"""
+
+import math
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
+from enum import StrEnum
+from typing import Final, Literal
+
+import msgspec
+
+from checker.verdict import HistoryFault
+
+Kind = Literal["read", "write", "zero", "trim", "flush"]
+ZEROS, GARBAGE = 0, -1
+
+
+class Claim(StrEnum):
+    """Promises that only some devices make."""
+
+    ATOMIC_BLOCKS = "atomic-blocks"
+    PREFIX = "prefix"
+    STABLE_READS = "stable-reads"
+    TRIM_ZEROES = "trim-zeroes"
+    WRITE_THROUGH = "write-through"
+
+
+PROMISES: Final[dict[str, str]] = {
+    "no-block-from-nowhere": "every sector holds what was written to it",
+    "reads-see-writes": "a read sees the writes that were answered before it",
+    "reads-never-go-back": "content that a read saw replaced does not return",
+    "flush": "a write that was answered before a flush survives",
+    "fua": "a write with FUA survives",
+    Claim.ATOMIC_BLOCKS: "a block of 4 KiB is never torn",
+    Claim.PREFIX: "if a write survives, so do all that were answered before it",
+    Claim.STABLE_READS: "what was read survives",
+    Claim.TRIM_ZEROES: "a trimmed block reads as zeros",
+    Claim.WRITE_THROUGH: "every write that was answered survives",
+}
+OF_VOLUMES: Final = frozenset(Claim) - {Claim.WRITE_THROUGH}
+"""What Amberio's volumes claim by every protocol."""
+
+
+class Request(msgspec.Struct, kw_only=True, omit_defaults=True):
+    """One line of a history. A `session` is a client's connections from one break to the next.
+
+    `return_us` is None if the request failed or got no answer. `seen` has, for each block that was read, the numbers of
+    the writes in its sectors. `is_instant`: it read a snapshot, or a device that nobody was writing to.
+    """
+
+    number: int = 0
+    session: int
+    kind: Kind
+    block: int = 0
+    count: int = 0
+    fua: bool = False
+    is_instant: bool = False
+    invoke_us: int = 0
+    return_us: int | None = None
+    seen: list[list[int]] = []
+
+    @property
+    def ended(self) -> float:
+        return math.inf if self.return_us is None else self.return_us
+
+    def __str__(self) -> str:
+        if not self.number:
+            return "the zeros at the start"
+        blocks = f" of blocks {self.block} to {self.block + self.count - 1}" if self.count else ""
+        until = "no answer" if self.return_us is None else f"{self.return_us / 1000:.3f} ms"
+        what = f"{self.kind} {self.number}{blocks}{' with FUA' if self.fua else ''}"
+        return f"{what} in session {self.session}, {self.invoke_us / 1000:.3f} ms to {until}"
+
+
+_START: Final = Request(session=-1, kind="zero", invoke_us=-1, return_us=-1)
+Evidence = tuple[str, tuple[Request, ...]]
+"""A promise, and the requests by which it rules a value out."""
+
+
+def judge(history: Sequence[Request], claims: Collection[Claim]) -> list[HistoryFault]:
+    """The first breach of each promise in each block. Blocks that were never written must be zeros."""
+    whole = _History(history, claims)
+    by_block = defaultdict[int, list[Request]](list)
+    for request in sorted(history, key=lambda each: each.invoke_us):
+        for block in range(request.block, request.block + request.count):
+            by_block[block].append(request)
+    faults: dict[tuple[int, str], HistoryFault] = {}
+    for block in sorted(by_block):
+        for rule, requests in _Block(block, by_block[block], whole).breaches():
+            text = "\n  ".join((f"broken: {PROMISES[rule]}", *map(str, requests)))
+            faults.setdefault((block, rule), HistoryFault(key=f"block {block}", rule=str(rule), text=text))
+    return list(faults.values())
+
+
+class _History:
+    """What the judgement of one block needs to know of the others."""
+
+    def __init__(self, history: Sequence[Request], claims: Collection[Claim]) -> None:
+        self.claims = claims
+        self._flushes = defaultdict[int, list[Request]](list)
+        for request in sorted(history, key=lambda each: each.invoke_us):
+            if request.kind == "flush":
+                self._flushes[request.session].append(request)
+        writes = {each.number: each for each in history if each.kind == "write"}
+        self.latest_seen: dict[tuple[int, int], Request] = {}
+        """By read and session: the session's last write that the read saw, in any block."""
+        for read in history:
+            if read.is_instant and Claim.PREFIX in claims:
+                seen = (writes[number] for numbers in read.seen for number in numbers if number in writes)
+                for write in sorted(seen, key=lambda each: each.invoke_us):
+                    self.latest_seen[read.number, write.session] = write
+
+    def flush_between(self, change: Request, read: Request) -> Request | None:
+        """A flush that covers the change, and ended before the read began."""
+        flushes = self._flushes[change.session]
+        first = bisect_right(flushes, change.ended, key=lambda flush: flush.invoke_us)
+        return next((flush for flush in flushes[first:] if flush.ended < read.invoke_us), None)
+
+
+class _Block:
+    """The requests that touch one block, in the order of their invocation."""
+
+    def __init__(self, block: int, requests: Sequence[Request], whole: _History) -> None:
+        self._whole = whole
+        self._requests = requests
+        self._seen = {each.number: each.seen[block - each.block] for each in requests if each.seen}
+        self._writes = {each.number: each for each in requests if each.kind == "write"}
+        self._erasures = [_START, *(each for each in requests if each.kind in ("zero", "trim"))]
+        # a write has taken effect once a read has seen all of it, even if it is never answered
+        self._ended = {each.number: each.ended for each in (_START, *requests)}
+        for read in requests:
+            if (write := self._seen_whole(read)) is not None:
+                self._ended[write.number] = min(self._ended[write.number], read.ended)
+
+    def breaches(self) -> Iterator[Evidence]:
+        """Each with the write that was seen first, and the read last."""
+        for read in self._requests:
+            seen = self._seen.get(read.number, ())
+            if len(seen) > 1 and Claim.ATOMIC_BLOCKS in self._whole.claims:
+                yield Claim.ATOMIC_BLOCKS, (*(self._writes[each] for each in seen if each in self._writes), read)
+            for value in seen:
+                source = self._source(value, read)
+                if source is None:
+                    yield "no-block-from-nowhere", (read,)
+                elif (evidence := self._against(source, value, read)) is not None:
+                    yield evidence[0], (source, *evidence[1], read)
+
+    def _source(self, value: int, read: Request) -> Request | None:
+        """The change that explains a value best: the one that may have taken effect last."""
+        sources = [each for each in self._erasures if value == ZEROS or (self._is_vague(each) and each.return_us)]
+        sources += [self._writes[value]] if value in self._writes else []
+        begun = (each for each in sources if each.invoke_us <= read.ended)
+        return max(begun, key=lambda each: self._ended[each.number], default=None)
+
+    def _against(self, source: Request, value: int, read: Request) -> Evidence | None:
+        ended = self._ended[source.number]
+        for later in self._requests[bisect_right(self._requests, ended, key=lambda each: each.invoke_us) :]:
+            if later.invoke_us > read.ended:
+                break
+            if later.kind != "read":
+                evidence = None if self._is_vague(later) else self._by_change(later, read)
+            else:
+                evidence = None if self._is_vague(source) else self._by_read(later, value, ended, read)
+            if evidence is not None:
+                return evidence
+        return None
+
+    def _by_change(self, change: Request, read: Request) -> Evidence | None:
+        """Why the read must reflect this change."""
+        if change.ended < read.invoke_us:
+            if change.session == read.session:
+                return Claim.TRIM_ZEROES if change.kind == "trim" else "reads-see-writes", (change,)
+            if change.fua:
+                return "fua", (change,)
+            if (flush := self._whole.flush_between(change, read)) is not None:
+                return "flush", (change, flush)
+            if Claim.WRITE_THROUGH in self._whole.claims:
+                return Claim.WRITE_THROUGH, (change,)
+        survivor = self._whole.latest_seen.get((read.number, change.session))
+        return (Claim.PREFIX, (change, survivor)) if survivor and change.ended < survivor.invoke_us else None
+
+    def _by_read(self, earlier: Request, value: int, ended: float, read: Request) -> Evidence | None:
+        """Why a value that was written by `ended` cannot follow what an earlier read saw."""
+        if earlier.ended >= read.invoke_us or value in self._seen[earlier.number]:
+            return None
+        if earlier.session == read.session:
+            return "reads-never-go-back", (earlier,)
+        newer = self._seen_whole(earlier)
+        if Claim.STABLE_READS in self._whole.claims and newer is not None and ended < newer.invoke_us:
+            return Claim.STABLE_READS, (newer, earlier)
+        return None
+
+    def _seen_whole(self, read: Request) -> Request | None:
+        seen = self._seen.get(read.number, [])
+        return self._writes.get(seen[0]) if len(seen) == 1 else None
+
+    def _is_vague(self, change: Request) -> bool:
+        """Does it leave the block's content undefined?"""
+        return change.kind == "trim" and Claim.TRIM_ZEROES not in self._whole.claims

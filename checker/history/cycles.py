@@ -1,0 +1,138 @@
+"""Cycles of dependencies between transactions, and their names.
+
+G0, G1c, G-single and G2 are Adya's (Weak Consistency, MIT, 1999); G-nonadjacent and the suffix -realtime are Elle's
+(Kingsbury and Alvaro, PVLDB 14, 2020). Snapshot isolation allows exactly the cycles that have two rw edges in a row
+(Cerone and Gotsman, Analysing Snapshot Isolation, JACM 65, 2018).
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from enum import IntEnum
+from functools import partial
+from itertools import pairwise
+from typing import Final, Literal, NamedTuple
+
+import networkx as nx
+
+from checker.history.model import Value
+
+STARTS_MAX: Final = 8  # transactions of a cycle from which a shorter one is sought
+Kind = Literal["ww", "wr", "rw", "realtime", "onward"]
+_COSTS: Final[dict[Kind, int]] = {"onward": 0, "ww": 10, "wr": 11, "realtime": 12, "rw": 13}
+
+
+class Isolation(IntEnum):
+    """Each level forbids all that the lower ones do."""
+
+    READ_COMMITTED = 1
+    SNAPSHOT_ISOLATION = 2
+    SERIALIZABLE = 3
+    STRICT_SERIALIZABLE = 4
+
+
+class Edge(NamedTuple):
+    """`source` must come before `target`, because of `value` in the list `key`.
+
+    Where many transactions precede many others, edges meet at a junction, and "onward" edges continue from there.
+    """
+
+    source: int
+    target: int
+    kind: Kind
+    key: Value = ""
+    value: Value = ""
+
+
+_Arc = tuple[Hashable, Hashable, Edge]
+
+
+def forbidden_cycles(edges: Sequence[Edge], level: Isolation) -> Iterator[list[Edge]]:
+    """For each strongly connected component, short cycles of the worst kind that it has, without junctions."""
+    views: list[Callable[[Sequence[Edge]], Iterable[_Arc]]] = [
+        partial(_only, {"ww"}),
+        partial(_only, {"ww", "wr"}),
+        _without_adjacent_rw,
+        partial(_only, {"ww", "wr", "rw", "onward"}),
+        partial(_only, set(_COSTS)),
+    ]
+    for component in _components(views[-1](_reachable_from_cycles(edges))):
+        own = [edge for _, _, edge in component]
+        for view in views[: level + 1]:
+            if found := _components(view(own)):
+                yield from (_without_junctions(_short_cycle(arcs)) for arcs in found)
+                break
+
+
+def cycle_name(cycle: Sequence[Edge]) -> str:
+    """The anomaly that a cycle is."""
+    kinds = [edge.kind for edge in cycle]
+    if "rw" not in kinds:
+        name = "G1c" if "wr" in kinds else "G0"
+    elif kinds.count("rw") == 1:
+        name = "G-single"
+    else:
+        name = "G2" if ("rw", "rw") in pairwise([*kinds, kinds[0]]) else "G-nonadjacent"
+    return f"{name}-realtime" if "realtime" in kinds else name
+
+
+def _reachable_from_cycles(edges: Sequence[Edge]) -> list[Edge]:
+    """What a topological sort leaves over. That is usually nothing, and saves building a large graph in networkx."""
+    targets = defaultdict[int, list[int]](list)
+    for edge in edges:
+        targets[edge.source].append(edge.target)
+    blockers = dict(Counter(edge.target for edge in edges))
+    free = [node for node in targets if node not in blockers]
+    while free:
+        for target in targets.pop(free.pop(), ()):
+            blockers[target] -= 1
+            if not blockers[target]:
+                free.append(target)
+    return [edge for edge in edges if edge.source in targets]
+
+
+def _only(kinds: set[Kind], edges: Sequence[Edge]) -> list[_Arc]:
+    return [(edge.source, edge.target, edge) for edge in edges if edge.kind in kinds]
+
+
+def _without_adjacent_rw(edges: Sequence[Edge]) -> Iterator[_Arc]:
+    """A graph with each transaction twice: as reached by rw, from where no rw leads on, and as reached otherwise."""
+    for edge in edges:
+        if edge.kind in ("ww", "wr", "rw"):
+            yield (edge.source, False), (edge.target, edge.kind == "rw"), edge
+        if edge.kind in ("ww", "wr", "onward"):
+            yield (edge.source, True), (edge.target, edge.kind == "onward"), edge
+
+
+def _components(arcs: Iterable[_Arc]) -> list[list[_Arc]]:
+    """The arcs inside each strongly connected component that has any."""
+    arcs = list(arcs)
+    graph: nx.DiGraph[Hashable] = nx.DiGraph()
+    graph.add_edges_from(arc[:2] for arc in arcs)
+    numbers = {node: number for number, nodes in enumerate(nx.strongly_connected_components(graph)) for node in nodes}
+    inside = defaultdict[int, list[_Arc]](list)
+    for arc in arcs:
+        if numbers[arc[0]] == numbers[arc[1]]:
+            inside[numbers[arc[0]]].append(arc)
+    return list(inside.values())
+
+
+def _short_cycle(component: Sequence[_Arc]) -> list[Edge]:
+    """Take any cycle, and then the cheapest one through any of its first edges."""
+    graph: nx.DiGraph[Hashable] = nx.DiGraph()
+    for arc in sorted(component, key=lambda arc: -_COSTS[arc[2].kind]):  # of parallel edges, the cheapest stays
+        graph.add_edge(arc[0], arc[1], arc=arc, weight=_COSTS[arc[2].kind])
+
+    def through(arc: _Arc) -> list[_Arc]:
+        _, back = nx.bidirectional_dijkstra(graph, arc[1], arc[0])
+        return [graph.edges[pair]["arc"] for pair in pairwise([arc[0], *back])]
+
+    starts = [arc for arc in through(component[0]) if arc[2].kind != "onward"][:STARTS_MAX]
+    cycles = ([edge for _, _, edge in through(start)] for start in starts)
+    return min(cycles, key=lambda cycle: sum(_COSTS[edge.kind] for edge in cycle))
+
+
+def _without_junctions(cycle: Sequence[Edge]) -> list[Edge]:
+    joined: list[Edge] = []
+    for edge in cycle:
+        joined.append(joined.pop()._replace(target=edge.target, value=edge.value) if edge.kind == "onward" else edge)
+    return joined

@@ -1,0 +1,158 @@
+"""The black-box history: what clients asked and were answered, and which faults were injected, as NDJSON.
+
+Times are microseconds on one monotonic clock that all clients share. Lines may be in any order.
+"""
+
+import json
+import math
+import time
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, Final, Literal
+
+import msgspec
+
+from checker.errors import CannotCheck
+from checker.untrusted import is_truncated
+
+HISTORY_FILE: Final = "history.ndjson"
+VALUE_CHARACTERS_MAX: Final = 160
+STEP_CHARACTERS_MAX: Final = 60
+
+Outcome = Literal["ok", "refused", "unknown"]
+
+
+class Operation(
+    msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True, gc=False, tag="operation"
+):
+    """One request of a client. The model defines `function`, `argument` and `result`; the last two are JSON values.
+
+    "ok" took effect between `invoke_us` and `return_us`. "refused" certainly had no effect, and never will. "unknown"
+    may take effect at any time after `invoke_us`, or never; its `return_us`, if any, is when the client gave up.
+    `id` is unique in the history. `node` and `error` are only shown.
+    """
+
+    id: int
+    client: str
+    function: str
+    key: str = ""
+    argument: Any = None
+    result: Any = None
+    outcome: Outcome
+    invoke_us: int
+    return_us: int | None = None
+    node: str = ""
+    error: str = ""
+
+    @property
+    def latest_us(self) -> float:
+        """The last moment at which it can take effect: infinity if the outcome is unknown."""
+        return math.inf if self.return_us is None or self.outcome == "unknown" else self.return_us
+
+    def __str__(self) -> str:
+        if self.function == "txn" and self.outcome == "ok" and isinstance(self.result, list):
+            return f"#{self.id} txn " + ", ".join(brief(step, STEP_CHARACTERS_MAX) for step in self.result)
+        call = f"#{self.id} {self.function}" + ("" if self.argument is None else f" {brief(self.argument)}")
+        if self.outcome != "ok":
+            return f"{call}: {self.outcome}" + (f" ({self.error[:VALUE_CHARACTERS_MAX]})" if self.error else "")
+        return f"{call}: ok" if self.result is None and self.argument is not None else f"{call} → {brief(self.result)}"
+
+
+class Fault(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True, tag="fault"):
+    """An injected fault, for the timeline. No model sees it. `end_us` is None if it was never healed."""
+
+    name: str
+    start_us: int
+    end_us: int | None = None
+    nodes: tuple[str, ...] = ()
+    detail: str = ""
+
+
+class History(msgspec.Struct, frozen=True):
+    """All operations and faults of a run, in any order."""
+
+    operations: Sequence[Operation]
+    faults: Sequence[Fault] = ()
+
+
+def brief(value: object, characters_max: int = VALUE_CHARACTERS_MAX) -> str:
+    """A value as JSON, without its middle if it is long."""
+    text = json.dumps(value, ensure_ascii=False, default=repr)
+    if len(text) <= characters_max:
+        return text
+    head, tail = text[: characters_max // 2], text[-characters_max // 2 :]
+    return f"{head.rsplit(' ', 1)[0]} … {tail.split(' ', 1)[-1]}"  # half a number would mislead
+
+
+def encode_line(record: Operation | Fault) -> bytes:
+    """One line of a history file, with its newline.
+
+    A recorder that may crash writes each operation twice: as "unknown" before it is sent, and again with its outcome.
+    """
+    return msgspec.json.encode(record) + b"\n"
+
+
+def write_history(history: History, file: Path) -> None:
+    """Write a whole history, in place of what the file held."""
+    with file.open("wb") as out:
+        out.writelines(map(encode_line, history.operations))
+        out.writelines(map(encode_line, history.faults))
+
+
+def read_history(run_or_file: Path, deadline_s: float = math.inf) -> History:
+    """Read a history file, or the one in a run directory. Raises CannotCheck with the line that is wrong.
+
+    A last line that a crash has cut short is ignored. Reading for longer than `deadline_s` raises CannotCheck, too.
+    """
+    file = run_or_file / HISTORY_FILE if run_or_file.is_dir() else run_or_file
+    operations: dict[int, Operation] = {}
+    faults = []
+    number, end = 0, time.monotonic() + deadline_s
+    try:
+        with file.open("rb") as lines:
+            for line in lines:
+                number += 1
+                if time.monotonic() > end:
+                    raise CannotCheck(f"the deadline passed at line {number:,} of {file}; use a longer --deadline")
+                record = _decode(line)
+                if isinstance(record, Fault):
+                    faults.append(record)
+                elif record is not None:
+                    earlier = operations.get(record.id)
+                    operations[record.id] = record if earlier is None else _completed(earlier, record)
+    except OSError as error:
+        raise CannotCheck(f"{file}: {error.strerror}; name a history file, or a run directory that has one") from None
+    except (msgspec.DecodeError, ValueError, RecursionError) as error:
+        raise CannotCheck(f"{file}:{number}: {error}; docs/verify/histories.md describes the format") from None
+    return History(list(operations.values()), faults)
+
+
+class _Tag(msgspec.Struct):
+    type: str = "operation"
+
+
+_OPERATION: Final = msgspec.json.Decoder(Operation)
+
+
+def _decode(line: bytes) -> Operation | Fault | None:
+    try:
+        try:
+            return _OPERATION.decode(line)
+        except msgspec.ValidationError:
+            if msgspec.json.decode(line, type=_Tag).type != "fault":
+                raise
+            return msgspec.json.decode(line, type=Fault)
+    except msgspec.DecodeError as error:
+        is_cut_short = not line.endswith(b"\n") and is_truncated(line, error)
+        if is_cut_short or line.isspace():
+            return None
+        raise
+
+
+def _completed(one: Operation, other: Operation) -> Operation:
+    """Of the two lines of an operation, the one that has its outcome."""
+    is_same = (one.client, one.function, one.key) == (other.client, other.function, other.key)
+    for pending, completed in ((one, other), (other, one)):
+        if is_same and pending.outcome == "unknown" and pending.return_us is None:
+            return completed
+    raise ValueError(f"two operations have the id {one.id}")

@@ -1,0 +1,244 @@
+"""Transactions that append unique values to lists and read whole lists, judged as Elle does (see cycles.py).
+
+The longest read of a list shows the order of its appends, and every other read must be a prefix of it. That gives the
+dependencies: ww (appended after), wr (read what the other appended) and rw (did not see what the other appended).
+A transaction of unknown outcome has committed if any of its values was read; otherwise it is ignored.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from itertools import count, pairwise
+from typing import Any, ClassVar, Literal
+
+from checker.errors import CannotCheck
+from checker.history.cycles import Edge, Isolation, cycle_name, forbidden_cycles
+from checker.history.history import Operation, brief
+from checker.history.model import Model, Signature, Value
+from checker.history.verdict import Anomaly
+
+_Steps = list[tuple[Literal["append", "read"], Value, Value | list[Value] | None]]
+
+
+class AppendLists(Model):
+    """Transactions at one isolation level."""
+
+    functions: ClassVar = {"txn": Signature(_Steps, _Steps)}
+    per_key = False
+
+    def __init__(self, level: Isolation) -> None:
+        self._level = level
+        self.name = "append:" + level.name.lower().replace("_", "-")
+        self.promise = f"Transactions keep the isolation level {level.name.lower().replace('_', ' ')}."
+
+    def is_evidence(self, operation: Operation) -> bool:
+        return any(
+            kind == "read" and seen and ("append", key, seen[0]) not in map(tuple, operation.result)
+            for kind, key, seen in operation.result
+        )
+
+    def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
+        return _Analysis(operations, self._level).anomalies()
+
+
+@dataclass(slots=True)
+class _List:
+    """What is known of one list. Transactions are positions in the history.
+
+    Each of `reads` is a reader, what it saw, and how many values came before its own appends.
+    `order` is the longest read, and `observer` its transaction.
+    """
+
+    writers: dict[Value, int] = field(default_factory=dict)
+    appends: dict[int, list[Value]] = field(default_factory=dict)
+    reads: list[tuple[int, list[Value], int]] = field(default_factory=list)
+    order: list[Value] = field(default_factory=list)
+    observer: int = 0
+
+
+class _Analysis:
+    def __init__(self, transactions: Sequence[Operation], level: Isolation) -> None:
+        self._transactions = transactions
+        self._level = level
+        self._lists = defaultdict[Value, _List](_List)
+        self._junctions = count(len(transactions))
+        self._committed = {number for number, each in enumerate(transactions) if each.outcome == "ok"}
+
+    def anomalies(self) -> Iterator[Anomaly]:
+        for number, transaction in enumerate(self._transactions):
+            yield from self._record(number, transaction)
+        ordered = {}
+        for key, known in self._lists.items():
+            if anomaly := self._bad_order(key, known) or self._bad_read(key, known):
+                yield anomaly
+            else:
+                ordered[key] = known
+        edges: list[Edge] = []
+        for key, known in ordered.items():
+            if self._level >= Isolation.SNAPSHOT_ISOLATION:
+                yield from self._lost_updates(key, known)
+            edges += [edge for edge in self._dependencies(key, known) if edge.source != edge.target]
+        if self._level == Isolation.STRICT_SERIALIZABLE:
+            edges += self._real_time()
+        yield from map(self._explain, forbidden_cycles(edges, self._level))
+
+    def _record(self, number: int, transaction: Operation) -> Iterator[Anomaly]:
+        for kind, key, value in _steps(transaction):
+            known = self._lists[key]
+            if kind == "append":
+                self._record_append(known, number, value)
+            elif transaction.outcome == "ok":
+                seen, own = value or [], known.appends.get(number, ())
+                if own and seen[-len(own) :] != own:
+                    text = f"A read of {key} does not end with the transaction's own appends, {brief(own)}."
+                    yield self._anomaly("internal", text, number)
+                    continue
+                known.reads.append((number, seen, len(seen) - len(own)))
+                if len(seen) > len(known.order):
+                    known.order, known.observer = seen, number
+
+    def _record_append(self, known: _List, number: int, value: Value) -> None:
+        earlier = known.writers.get(value)
+        if earlier is None or self._transactions[earlier].outcome == "refused":
+            known.writers[value] = number
+        elif self._transactions[number].outcome != "refused":
+            raise CannotCheck(
+                f"{self._name(earlier)} and {self._name(number)} append {brief(value)}; use unique values"
+            )
+        known.appends.setdefault(number, []).append(value)
+
+    def _bad_order(self, key: Value, known: _List) -> Anomaly | None:
+        """What is wrong with the longest read. The transactions in it are noted as committed."""
+        reader = known.observer
+        if len(set(known.order)) < len(known.order):
+            return self._anomaly("duplicate", f"A read of {key} has a value twice.", reader)
+        counts = defaultdict[int, int](int)
+        for value in known.order:
+            if anomaly := self._bad_value(key, value, reader):
+                return anomaly
+            writer = known.writers[value]
+            self._committed.add(writer)
+            if (expected := known.appends[writer][counts[writer]]) != value:
+                text = (
+                    f"{key} has {brief(value)} without {brief(expected)} before it, as {self._name(writer)} appended."
+                )
+                return self._anomaly("torn-write", text, writer, reader)
+            counts[writer] += 1
+        return None
+
+    def _bad_value(self, key: Value, value: Value, reader: int) -> Anomaly | None:
+        writer = self._lists[key].writers.get(value)
+        if writer is None:
+            return self._anomaly("garbage-read", f"{key} has {brief(value)}, which no transaction appended.", reader)
+        if self._transactions[writer].outcome == "refused":
+            text = f"{self._name(reader)} read {brief(value)} in {key} from {self._name(writer)}, which aborted."
+            return self._anomaly("G1a", text, writer, reader)
+        return None
+
+    def _bad_read(self, key: Value, known: _List) -> Anomaly | None:
+        for reader, seen, length in known.reads:
+            if seen != known.order[: len(seen)]:
+                at = next(at for at, value in enumerate(seen) if value != known.order[at])
+                text = (
+                    f"Value {at + 1} of {key} is {brief(seen[at])} for {self._name(reader)}, "
+                    f"but {brief(known.order[at])} for {self._name(known.observer)}: an append was lost or reordered."
+                )
+                forked = self._anomaly("incompatible-order", text, reader, known.observer)
+                return self._bad_value(key, seen[at], reader) or forked
+            if not length:
+                continue
+            writer = known.writers[last := seen[length - 1]]
+            if writer == reader:
+                return self._anomaly("internal", f"It read {brief(last)} in {key} before it appended that.", reader)
+            if known.appends[writer][-1] != last:
+                text = f"{self._name(reader)} read {brief(last)} in {key} without the rest of its transaction."
+                return self._anomaly("G1b", text, writer, reader)
+        return None
+
+    def _lost_updates(self, key: Value, known: _List) -> Iterator[Anomaly]:
+        updaters: dict[int, int] = {}
+        for reader, length in dict.fromkeys((reader, n) for reader, _, n in known.reads if reader in known.appends):
+            if (rival := updaters.setdefault(length, reader)) != reader:
+                text = f"{self._name(rival)} and {self._name(reader)} read the same state of {key}, and both appended."
+                yield self._anomaly("lost-update", text, rival, reader)
+
+    def _dependencies(self, key: Value, known: _List) -> Iterator[Edge]:
+        order, writers, observed = known.order, known.writers, set(known.order)
+        unread = {n: own[-1] for n, own in known.appends.items() if own[-1] not in observed and n in self._committed}
+        for previous, value in pairwise(order):
+            yield Edge(writers[previous], writers[value], "ww", key, value)
+        if order:
+            yield from (Edge(writers[order[-1]], writer, "ww", key, value) for writer, value in unread.items())
+        for reader, _, length in known.reads:
+            if length:
+                yield Edge(writers[order[length - 1]], reader, "wr", key, order[length - 1])
+        if self._level >= Isolation.SNAPSHOT_ISOLATION:
+            yield from self._anti_dependencies(key, known, unread)
+
+    def _anti_dependencies(self, key: Value, known: _List, unread: dict[int, Value]) -> Iterator[Edge]:
+        """A read precedes the next append; a read of the whole order precedes all appends that were never read."""
+        junction, updater = next(self._junctions), None
+        for reader, _, length in known.reads:
+            if length < len(known.order):
+                yield Edge(reader, known.writers[known.order[length]], "rw", key, known.order[length])
+            elif reader in unread:
+                updater = reader  # the junction would lead back to it; a second one is a lost update
+            else:
+                yield Edge(reader, junction, "rw", key)
+        for writer, value in unread.items():
+            yield Edge(junction, writer, "onward", key, value)
+            if updater is not None:
+                yield Edge(updater, writer, "rw", key, value)
+
+    def _real_time(self) -> Iterator[Edge]:
+        """A chain of junctions stands for the passing of time, so that the edges are linear in number."""
+        returns = sorted(((self._transactions[number].latest_us, number) for number in self._committed), reverse=True)
+        now = next(self._junctions)
+        for number in sorted(self._committed):
+            invoke_us = self._transactions[number].invoke_us
+            if returns[-1][0] < invoke_us:
+                before, now = now, next(self._junctions)
+                yield Edge(before, now, "onward")
+            while returns[-1][0] < invoke_us:
+                yield Edge(returns.pop()[1], now, "realtime")
+            yield Edge(now, number, "onward")
+
+    def _explain(self, cycle: Sequence[Edge]) -> Anomaly:
+        lines = ["Each of these transactions must come before the next, in a cycle:"]
+        lines += [f"{self._name(e.source)} → {self._name(e.target)} ({e.kind}): {self._reason(e)}." for e in cycle]
+        members = [edge.source for edge in cycle]
+        proofs = [self._lists[edge.key].observer for edge in cycle if edge.kind == "ww"]
+        return self._anomaly(cycle_name(cycle), "\n".join(lines), *members, *proofs)
+
+    def _reason(self, edge: Edge) -> str:
+        source, target, value = self._name(edge.source), self._name(edge.target), brief(edge.value)
+        if edge.kind == "ww":
+            observer = self._name(self._lists[edge.key].observer)
+            if edge.value not in self._lists[edge.key].order:
+                return f"{observer} read the append of {source} to {edge.key}, but not {value}, which {target} appended"
+            return f"{source} appended to {edge.key} before {target} appended {value}, as the read of {observer} shows"
+        if edge.kind == "wr":
+            return f"{source} appended {value} to {edge.key}, and {target} read it"
+        if edge.kind == "rw":
+            return f"{source} read {edge.key} without {value}, which {target} appended"
+        return f"{source} returned before {target} began"
+
+    def _name(self, number: int) -> str:
+        return f"#{self._transactions[number].id}"
+
+    def _anomaly(self, name: str, text: str, *numbers: int) -> Anomaly:
+        return Anomaly(name, text, tuple(self._transactions[number] for number in numbers))
+
+
+def _steps(transaction: Operation) -> Any:
+    """The steps as they were answered, or else as they were asked. Raises CannotCheck if they are malformed."""
+    steps = transaction.result if transaction.outcome == "ok" else transaction.argument
+    if len(steps) != len(transaction.argument):
+        raise CannotCheck(f"{transaction} must return one step for each step of its argument")
+    for (kind, key, value), asked in zip(steps, transaction.argument, strict=True):
+        is_append = isinstance(value, (int, str))
+        if kind != asked[0] or key != asked[1] or is_append != (kind == "append") or (is_append and value != asked[2]):
+            raise CannotCheck(
+                f"{transaction} has the step {brief([kind, key, value])}; append a value, or read a list, as asked"
+            )
+    return steps

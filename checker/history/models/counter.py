@@ -1,0 +1,60 @@
+"""A counter, judged by bounds as in Jepsen: to decide which additions make up a sum is NP-complete."""
+
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import accumulate
+from typing import ClassVar
+
+from checker.history.history import Operation
+from checker.history.model import Model, Signature
+from checker.history.models.rules import inversions, successful
+from checker.history.verdict import Anomaly
+
+
+class Counter(Model):
+    """Additions of any sign, and reads."""
+
+    name = "counter"
+    promise = "A read counts every addition acknowledged before it, and at most those that had begun."
+    functions: ClassVar = {"add": Signature(int), "read": Signature(result=int | None)}
+
+    def is_evidence(self, operation: Operation) -> bool:
+        return operation.function == "read" and bool(operation.result)
+
+    def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
+        additions = [each for each in operations if each.function == "add" and each.outcome != "refused"]
+        reads = successful(operations, "read")
+        yield from _beyond_bound(additions, reads, 1)
+        yield from _beyond_bound(additions, reads, -1)
+        if all(each.argument >= 0 for each in additions):
+            for earlier, later in inversions([(read.result or 0, read) for read in reads]):
+                text = f"The counter fell from {earlier.result or 0} to {later.result or 0}, but nothing subtracts."
+                yield Anomaly("non-monotonic-read", text, (earlier, later))
+
+
+class _Sums:
+    """Running totals of additions, each of which counts from a given time."""
+
+    def __init__(self, timed: Iterable[tuple[float, Operation]]) -> None:
+        self._timed = sorted(timed, key=lambda each: each[0])
+        self._totals = [0, *accumulate(addition.argument for _, addition in self._timed)]
+
+    def before(self, time_us: float) -> tuple[int, list[Operation]]:
+        """The total, and its last addition if it has one."""
+        count = bisect_left(self._timed, time_us, key=lambda each: each[0])
+        return self._totals[count], [self._timed[count - 1][1]] if count else []
+
+
+def _beyond_bound(additions: Sequence[Operation], reads: Sequence[Operation], sign: int) -> Iterator[Anomaly]:
+    """Reads below the lower bound if `sign` is 1, above the upper one if it is -1."""
+    certain = _Sums((each.latest_us, each) for each in additions if each.argument * sign > 0)
+    possible = _Sums((each.invoke_us, each) for each in additions if each.argument * sign < 0)
+    name, limit = ("count-too-low", "at least") if sign > 0 else ("count-too-high", "at most")
+    for read in reads:
+        acknowledged, last_acknowledged = certain.before(read.invoke_us)
+        begun, last_begun = possible.before(read.latest_us + 1)
+        if (read.result or 0) * sign < (acknowledged + begun) * sign:
+            text = (
+                f"#{read.id} read {read.result or 0}, but all additions up to then make {limit} {acknowledged + begun}."
+            )
+            yield Anomaly(name, text, (*last_acknowledged, *last_begun, read))

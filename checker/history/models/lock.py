@@ -1,0 +1,70 @@
+"""Locks whose grants carry fencing tokens (Kleppmann, Designing Data-Intensive Applications, 2017, chapter 8).
+
+An acquire that finds the lock taken is never wrong: a client that has crashed may hold it.
+"""
+
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
+from typing import ClassVar
+
+from checker.history.history import Operation
+from checker.history.model import Model, Signature
+from checker.history.models.rules import inversions, successful
+from checker.history.verdict import Anomaly
+
+
+class Lease(Model):
+    """A lock that may expire at any time, so that only its tokens protect the resource."""
+
+    name = "lock:lease"
+    promise = "Each grant has a higher token than all before it, and the resource never goes back to an older token."
+    functions: ClassVar = {
+        "acquire": Signature(result=int | None),
+        "release": Signature(int),
+        "write": Signature(int, bool),
+    }
+
+    def observations(self, operations: Sequence[Operation]) -> int:
+        return len(_grants(operations)[1:])  # the first grant is right whatever its token
+
+    def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
+        grants = _grants(operations)
+        for one, other in pairwise(grants):
+            if one.result == other.result:
+                yield Anomaly("duplicate-token", f"The token {one.result} was granted twice.", (one, other))
+        for earlier, later in inversions([(each.result, each) for each in grants]):
+            text = f"The token {later.result} was granted after the token {earlier.result}."
+            yield Anomaly("non-monotonic-token", text, (earlier, later))
+        for earlier, later in inversions(
+            [(each.argument, each) for each in successful(operations, "write") if each.result]
+        ):
+            text = f"The resource accepted the token {later.argument} after the token {earlier.argument}."
+            yield Anomaly("unfenced-write", text, (earlier, later))
+
+
+class Lock(Lease):
+    """A lock that is held until it is released."""
+
+    name = "lock"
+    promise = f"The lock has one holder at a time. {Lease.promise}"
+
+    def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
+        yield from super().check(operations)
+        first_releases = {
+            each.argument: each
+            for each in reversed(operations)
+            if each.function == "release" and each.outcome != "refused"
+        }
+        for holder, successor in pairwise(_grants(operations)):
+            release = first_releases.get(holder.result)
+            is_in_order = holder.result < successor.result and holder.invoke_us <= successor.latest_us
+            if is_in_order and (release is None or successor.latest_us < release.invoke_us):
+                text = (
+                    f"The token {successor.result} was granted before any release of the token {holder.result} began."
+                )
+                yield Anomaly("two-holders", text, (holder, successor, release or holder))
+
+
+def _grants(operations: Sequence[Operation]) -> list[Operation]:
+    granted = (each for each in successful(operations, "acquire") if each.result is not None)
+    return sorted(granted, key=lambda each: each.result)

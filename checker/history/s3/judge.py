@@ -1,0 +1,116 @@
+"""Runs every check on a history of S3 calls, for `tracegen s3` and as the model `s3` of `checker history`."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import ClassVar, Final, get_args
+
+import msgspec
+
+from checker.errors import CannotCheck
+from checker.history.history import Operation
+from checker.history.model import Model, Signature
+from checker.history.s3.calls import LISTS, PIECE_BYTES_MAX, PUTS, READS, Action, Call, as_call, grouped
+from checker.history.s3.contents import check_contents
+from checker.history.s3.findings import Findings
+from checker.history.s3.freshness import check_freshness, condition_promise
+from checker.history.s3.keys import key_histories
+from checker.history.s3.listings import check_listings
+from checker.history.s3.order import STATES_MAX
+from checker.history.s3.uploads import check_uploads
+from checker.history.s3.versions import check_versions
+from checker.history.verdict import Anomaly
+
+ROUNDS: Final = (500, STATES_MAX)
+"""The states that each search may visit. What the first round finds is out before hard keys use up the deadline."""
+
+_NEEDED_FOR: Final = {
+    "DeleteObjects": ("bulk-deletes",),
+    "CopyObject": ("whole-copies",),
+    "UploadPartCopy": ("part-copies",),
+    "CreateMultipartUpload": ("atomic-uploads", "aborted-uploads", "listed-uploads", "one-completion", "part-copies"),
+    "AbortMultipartUpload": ("aborted-uploads",),
+    "ListMultipartUploads": ("listed-uploads",),
+    "ListObjects": ("paged-lists-v1",),
+    "ListObjectsV2": ("paged-lists",),
+    "ListObjectVersions": ("version-order", "delete-markers"),
+    "PutBucketVersioning": ("version-order", "delete-markers"),
+}
+
+
+def folders_of(calls: Sequence[Call]) -> dict[str, list[Call]]:
+    """The calls of each folder that can be trusted, by the time of their invocation."""
+    # A reply to HEAD has no error code. If a proxy or a starting store has sent a 404, those to HEAD may be such, too.
+    if any(call.reply.status == 404 and call.outcome == "unknown" and not call.is_missing for call in calls):
+        calls = [call for call in calls if not (call.request.action == "HeadObject" and call.is_missing)]
+    return grouped(sorted(calls, key=lambda call: call.invoke_us), lambda call: call.folder)
+
+
+def judge_calls(calls: Sequence[Call], findings: Findings, states_max: int = STATES_MAX) -> None:
+    """Add to the findings what these calls show. They must be all the calls of their folders. Raises CannotCheck."""
+    for own in folders_of(calls).values():
+        keys = key_histories(own)
+        for key in keys.values():
+            check_contents(key, keys, findings)
+            check_freshness(key, findings, states_max)
+        check_uploads(own, findings)
+        check_versions(own, keys, findings)
+        check_listings(own, keys, findings)
+        for call in own:
+            if call.is_unsupported:
+                reason = f"the reply to {call.request.action} is {call.reply.status} {call.reply.code}"
+                findings.not_offered.update(dict.fromkeys(_needed_for(call), reason))
+
+
+def _needed_for(call: Call) -> tuple[str, ...]:
+    """The promises that a store cannot keep without supporting this request."""
+    request = call.request
+    if request.is_conditional:
+        return (condition_promise(call) if request.action in PUTS else "conditional-reads",)
+    if request.checksum:
+        return ("content-md5" if request.checksum == "md5" else "checksums",)
+    return ("exact-ranges",) if request.range else _NEEDED_FOR.get(request.action, ())
+
+
+class S3Bucket(Model):
+    """An anomaly is a broken promise of promises.py, with its smallest witness."""
+
+    name = "s3"
+    promise = "A bucket keeps the promises of Amazon S3 about reads, lists, conditional writes, uploads and versions."
+    functions: ClassVar[Mapping[str, Signature]] = dict.fromkeys(get_args(Action), Signature())
+    per_key = False
+
+    def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
+        by_id = {operation.id: operation for operation in operations}
+        calls = [_checked_call(operation) for operation in operations]
+        _require_separate_folders(calls)
+        reported: set[str] = set()
+        for states_max in ROUNDS:
+            findings = Findings()
+            judge_calls(calls, findings, states_max)
+            for promise, violation in findings.smallest.items():
+                if promise not in reported:
+                    yield Anomaly(promise, violation.reason, tuple(by_id[call.id] for call in violation.calls))
+            reported.update(findings.smallest)
+            if not findings.undecided:
+                return
+        raise CannotCheck("; ".join(findings.undecided.values()))
+
+    def is_evidence(self, operation: Operation) -> bool:
+        return operation.function in READS or (operation.function in LISTS and bool(as_call(operation).reply.entries))
+
+
+def _checked_call(operation: Operation) -> Call:
+    try:
+        call = as_call(operation)
+    except msgspec.ValidationError as error:
+        raise CannotCheck(f"operation {operation.id}: {error}; see checker/history/s3/calls.py") from None
+    if sum(piece.size_bytes for piece in call.request.body) > PIECE_BYTES_MAX:
+        raise CannotCheck(f"operation {operation.id}: its body has more than {PIECE_BYTES_MAX:,} bytes")
+    return call
+
+
+def _require_separate_folders(calls: Sequence[Call]) -> None:
+    for call in calls:
+        names = call.request.keys or (call.request.key,)
+        is_inside = all(name.count("/") >= 2 and name.startswith(f"{call.folder}/") for name in names)
+        if "Bucket" not in call.request.action and not is_inside:
+            raise CannotCheck(f"operation {call.id}: {', '.join(names)!r} must be within one folder, such as run/1/")

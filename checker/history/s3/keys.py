@@ -1,0 +1,132 @@
+"""The history of one key as that of a register: what each call found there, and what it left.
+
+A value is the digest of a body, or ABSENT. Each body is written once, so a value names its write.
+"""
+
+import math
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from checker.errors import CannotCheck
+from checker.history.s3.calls import DELETES, PUTS, READS, WRITES, Call, body_digest, grouped
+
+ABSENT: Final = ""
+
+
+class Found(NamedTuple):
+    """What a reply says about a key: that it had this value, or that it had any other."""
+
+    value: str
+    is_equal: bool = True
+
+    def admits(self, value: str) -> bool:
+        return (value == self.value) == self.is_equal
+
+
+NOTHING: Final = Found(ABSENT)
+SOMETHING: Final = Found(ABSENT, is_equal=False)
+
+
+class Step(NamedTuple):
+    """A call as an atomic step, between its invocation and `latest_us`. An optional step may never have happened."""
+
+    call: Call
+    latest_us: float
+    found: Found | None
+    leaves: str | None = None
+    is_optional: bool = False
+
+
+class KeyHistory:
+    """The calls of one key, by the time of their invocation. The key must not exist before the first of them.
+
+    Deleting a version can restore an older value, so steps end there (`end_us`); versions.py judges the rest.
+    Raises CannotCheck if a body is written twice.
+    """
+
+    def __init__(self, calls: Sequence[Call]) -> None:
+        self.calls = calls
+        removals = (call for call in calls if call.request.action in DELETES and call.request.version)
+        self.end_us = min((call.invoke_us for call in removals), default=math.inf)
+        puts = [call for call in calls if call.request.action in PUTS and call.outcome != "refused"]
+        self.puts = {body_digest(call.request.body): call for call in puts}
+        if len(self.puts) < len(puts):
+            raise CannotCheck(f"{puts[0].request.key}: a body is written twice; give each write a label of its own")
+        self.by_etag = grouped((call for call in puts if call.is_ok and call.reply.etag), lambda call: call.reply.etag)
+        current = [call for call in calls if not call.request.version]
+        attempts = [call for call in current if call.request.action in WRITES]
+        self.writes = [self._write(call, attempts) for call in attempts if call.outcome != "refused"]
+        in_time = [call for call in current if call.return_us < self.end_us]
+        self.reads = [Step(call, call.return_us, found) for call in in_time if (found := self._read(call))]
+        self.refusals = [Step(call, call.return_us, found) for call in in_time if (found := self._refusal(call))]
+
+    def with_etag(self, etag: str) -> Found:
+        """What it means to find this ETag. One that is not of exactly one acknowledged write says little."""
+        owners = self.by_etag.get(etag, ())
+        return Found(body_digest(owners[0].request.body)) if len(owners) == 1 else SOMETHING
+
+    def last_write(self, call: Call) -> Call | None:
+        """Of the writes that certainly took effect before the call, the one that was sent last."""
+        earlier = (step for step in reversed(self.writes) if step.latest_us < call.invoke_us)
+        return next((step.call for step in earlier if not step.is_optional), None)
+
+    def may_find(self, call: Call, found: Found) -> bool:
+        """Is there such a value that was not certainly replaced before the call? Spec: Fresh in S3Promises."""
+        last = self.last_write(call)
+        if call.return_us >= self.end_us or (last is None and found.admits(ABSENT)):
+            return True
+        since_us = -math.inf if last is None else last.invoke_us
+        return any(
+            step.call is not call and found.admits(step.leaves or ABSENT)
+            for step in self.writes
+            if step.latest_us >= since_us and step.call.invoke_us <= call.return_us
+        )
+
+    def witness(self, call: Call, found: Found) -> list[Call]:
+        """The calls that show why `may_find` is false: the write that was found, the last write, and the call."""
+        return [each for each in (self.puts.get(found.value), self.last_write(call), call) if each is not None]
+
+    def rivals(self, call: Call, among: Sequence[Call]) -> list[Call]:
+        """The writes that may interfere with this one. For a completion, those since its upload was created."""
+        upload = call.request.upload
+        first = next((each for each in self.calls if each.reply.upload == upload), call) if upload else call
+        writes = (each for each in among if each.request.action in WRITES and each is not call)
+        return [each for each in writes if not each.precedes(first) and not call.precedes(each)]
+
+    def _write(self, call: Call, attempts: Sequence[Call]) -> Step:
+        request = call.request
+        leaves = ABSENT if request.action in DELETES else body_digest(request.body)
+        # Spec: `superseded` in CompleteMultipartUpload.
+        may_be_superseded = bool(request.upload and not request.is_conditional and self.rivals(call, attempts))
+        return Step(call, call.latest_us, self._condition(call), leaves, not call.is_ok or may_be_superseded)
+
+    def _condition(self, call: Call) -> Found | None:
+        if not call.request.is_conditional or call.return_us >= self.end_us:
+            return None
+        return NOTHING if call.request.if_none_match else self.with_etag(call.request.if_match)
+
+    def _read(self, call: Call) -> Found | None:
+        if call.request.action not in READS:
+            return None
+        if not call.is_ok:
+            return NOTHING if call.is_missing else None
+        if call.request.action == "HeadObject" or call.request.range:
+            return self.with_etag(call.reply.etag)
+        return Found(call.reply.digest) if call.reply.digest in self.puts else None
+
+    def _refusal(self, call: Call) -> Found | None:
+        if not call.is_condition_false or (call.is_missing and call.request.action in READS):
+            return None
+        wanted = self._condition(call)
+        return None if wanted is None or wanted == SOMETHING else Found(wanted.value, is_equal=False)
+
+
+def key_histories(calls: Sequence[Call]) -> dict[str, KeyHistory]:
+    """The history of each key that these calls name, other than as a prefix."""
+    by_key: dict[str, list[Call]] = defaultdict(list)
+    for call in calls:
+        if not call.request.action.startswith("List"):
+            for key in call.request.keys or (call.request.key,):
+                by_key[key].append(call)
+    return {key: KeyHistory(own) for key, own in by_key.items()}

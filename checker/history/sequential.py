@@ -1,0 +1,74 @@
+"""Models that are given as a state machine for one client. Concurrent histories must be linearizable against it."""
+
+import math
+from abc import abstractmethod
+from collections.abc import Hashable, Iterator, Sequence
+from contextlib import suppress
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from checker.history.history import Operation, brief
+from checker.history.model import Model
+from checker.history.search import ILLEGAL, Configuration, Machine, OverBudget, Search
+from checker.history.verdict import Anomaly
+
+WITNESS_LEVELS: Final = 24  # how many operations a witness reaches back
+SHRINK_BUDGET: Final = 10_000  # configurations, for each attempt to drop an operation from a witness
+RESULTS_SHOWN_MAX: Final = 5
+
+
+class SequentialModel(Model):
+    """Define `initial` and `step`. States must be immutable and hashable."""
+
+    initial: Hashable = None
+
+    @abstractmethod
+    def step(self, state: Any, function: str, argument: Any) -> tuple[Hashable, object]:
+        """The next state, and the result as a JSON value, or `...` if any result will do."""
+
+    def is_read_only(self, operation: Operation) -> bool:
+        """True only if the operation, with this outcome and result, changes no state. It speeds up the search."""
+        return False
+
+    def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
+        search = Search(Machine(self._apply, self.is_read_only), operations)
+        level = search.run([Configuration(self.initial)])
+        if level is None:
+            return
+        stuck = search.certain[level]
+        states = {each.state for each in search.configurations(level)}
+        possible = sorted({brief(self.step(state, stuck.function, stuck.argument)[1]) for state in states})
+        given = (
+            f"After any order of the first {level - WITNESS_LEVELS:,} operations, no"
+            if level > WITNESS_LEVELS
+            else "No"
+        )
+        yield Anomaly(
+            "not-linearizable",
+            f"{given} order explains {stuck}. It could have returned {' or '.join(possible[:RESULTS_SHOWN_MAX])}.",
+            self._witness(operations, search, level),
+        )
+
+    def _apply(self, state: Hashable, operation: Operation) -> Hashable:
+        after, result = self.step(state, operation.function, operation.argument)
+        return after if operation.outcome == "unknown" or result is ... or result == operation.result else ILLEGAL
+
+    def _witness(self, operations: Sequence[Operation], failed: Search, level: int) -> tuple[Operation, ...]:
+        """The recent operations that stay unexplained when the outcomes of the other recent ones are made "unknown".
+
+        To delete an operation instead could create an anomaly that the system never showed.
+        """
+        stuck, cut = failed.certain[level], max(level - WITNESS_LEVELS, 0)
+        starts = failed.configurations(cut) if cut else [Configuration(self.initial)]
+        settled_us = failed.certain[cut].latest_us if cut else -math.inf
+        recent = [each for each in failed.certain[cut:] if each.invoke_us <= stuck.latest_us]
+        kept = {each.id: each for each in operations if each.outcome == "unknown"} | {each.id: each for each in recent}
+        candidates = [each for each in recent if each is not stuck and each.invoke_us > settled_us]
+        machine = Machine(self._apply, self.is_read_only)
+        for candidate in sorted(candidates, key=self.is_read_only, reverse=True):
+            weaker = kept | {candidate.id: replace(candidate, outcome="unknown")}
+            with suppress(OverBudget):
+                if Search(machine, list(weaker.values()), SHRINK_BUDGET).run(starts, stuck) is not None:
+                    kept = weaker
+        return (*(each for each in candidates if kept[each.id] is each), stuck)

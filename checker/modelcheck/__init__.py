@@ -1,0 +1,1 @@
+"""Checks bounded models, spec mutants and weakened specs."""

@@ -1,0 +1,201 @@
+"""Records the runs of models that take too long to repeat for each change, and writes RESULTS.md.
+
+`<specs>/long-runs.csv` has one row for each long model that held. The row has a digest of what TLC read, so it is stale
+once that changes. Small models and twins leave no record: they are checked again instead.
+"""
+
+import csv
+import hashlib
+import platform
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from datetime import date
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from checker.errors import CannotCheck
+from checker.modelcheck.model import Model, ModelResult, Suite, read_suites
+from checker.tla import tla_source
+from checker.tla.libraries import module_texts
+
+LONG_RUNS: Final = "long-runs.csv"
+PAGE: Final = "RESULTS.md"
+DIGEST_DIGITS: Final = 16
+_VERSION = re.compile(r"TLC2 Version (\S+)")
+_THEOREM = re.compile(r"^THEOREM (\w+) ==\s*(\w+(?: \\/ \w+)*) =>\s*(.+?)(?=\n\s*\n|\n\S)", re.MULTILINE | re.DOTALL)
+
+
+class LongRun(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A complete search of a model, in which everything held. `tlc` is TLC's version."""
+
+    spec: str
+    model: str
+    digest: str
+    distinct_states: int
+    cpu_seconds: int
+    tlc: str
+    day: date
+    machine: str
+
+
+def digest(model: Model) -> str:
+    """A digest of a model's configuration and of every module that it extends or instantiates, without comments."""
+    modules = tla_source.dependencies(module_texts(model.directories), model.module.stem)
+    texts = [tla_source.without_comments(model.config.read_text(encoding="utf-8")), *sorted(modules.values())]
+    lines = (line.rstrip() for text in texts for line in text.splitlines())
+    return hashlib.sha256("\n".join(filter(None, lines)).encode()).hexdigest()[:DIGEST_DIGITS]
+
+
+def read_runs(specs: Path) -> list[LongRun]:
+    """All recorded runs, stale ones included. Raises CannotCheck if a row is malformed."""
+    path = specs / LONG_RUNS
+    lines = path.read_text(encoding="utf-8").splitlines() if path.exists() else []
+    try:
+        return msgspec.convert(list(csv.DictReader(lines)), list[LongRun], strict=False)
+    except msgspec.ValidationError as error:
+        raise CannotCheck(f"{path}: {error}; delete the row, and check its model again with --record") from error
+
+
+def current_run(runs: Iterable[LongRun], spec: str, model: Model) -> LongRun | None:
+    """The run of this model as it is now; None if there is none, or only a stale one."""
+    wanted = spec, model.name, digest(model), model.states
+    return next((run for run in runs if (run.spec, run.model, run.digest, run.distinct_states) == wanted), None)
+
+
+class Recorder:
+    """Records the results of a spec's long models. Make it before TLC starts, as it takes the digests then."""
+
+    def __init__(self, specs: Path, spec: str, suite: Suite) -> None:
+        read_runs(specs)  # report a malformed file before the search, not after it
+        self._specs = specs
+        self._spec = spec
+        self._suite = suite
+        self._digests = {model.name: digest(model) for model in suite.long_models}
+
+    def record(self, result: ModelResult) -> None:
+        """Replace the model's row, or delete it if the model does not hold, and write the page.
+
+        A search that did not end changes nothing. Rows of models that no longer exist are deleted. Raises CannotCheck
+        if the model was edited meanwhile.
+        """
+        if result.model not in self._digests or result.cannot is not None:
+            return
+        if digest(self._suite.model(result.model)) != self._digests[result.model]:
+            raise CannotCheck(f"the model {result.model} was edited during the run; check it again")
+        others = self._digests.keys() - {result.model}
+        runs = [run for run in read_runs(self._specs) if run.spec != self._spec or run.model in others]
+        if result.fault is None:
+            runs.append(self._run(result))
+        with (self._specs / LONG_RUNS).open("w", encoding="utf-8", newline="") as file:
+            rows = sorted(map(msgspec.structs.astuple, runs))
+            csv.writer(file, lineterminator="\n").writerows([LongRun.__struct_fields__, *rows])
+        (self._specs / PAGE).write_text(results_page(self._specs), encoding="utf-8")
+
+    def _run(self, result: ModelResult) -> LongRun:
+        version = _VERSION.search("\n".join(result.log))
+        return LongRun(
+            spec=self._spec,
+            model=result.model,
+            digest=self._digests[result.model],
+            distinct_states=result.distinct_states,
+            cpu_seconds=round(result.cpu_seconds),
+            tlc=version[1] if version else "unknown",
+            day=date.today(),
+            machine=_machine(),
+        )
+
+
+def _machine() -> str:
+    found = re.search(r"^model name\s*:\s*(.+)$", _read("/proc/cpuinfo"), re.MULTILINE)
+    return f"{found[1] if found else platform.processor() or platform.machine()}, {platform.system()}"
+
+
+def _read(path: str) -> str:
+    try:
+        return Path(path).read_text(encoding="utf-8")
+    except OSError:
+        return ""
+
+
+# -- theorems ---------------------------------------------------------------------------------------------------------
+
+
+class Promise(msgspec.Struct, frozen=True):
+    """A theorem: its name as a sentence, the `names` in its conclusion, and the `checks` that these stand for."""
+
+    sentence: str
+    names: tuple[str, ...]
+    checks: frozenset[str]
+
+
+def promises(model: Model) -> list[Promise]:
+    """The theorems about a model's specification of which the model has at least one check."""
+    texts = module_texts([model.module.parent])
+    source = tla_source.parse(texts, model.module.stem)
+    found = []
+    for module in sorted(source.modules):
+        for theorem, about, body in _THEOREM.findall(texts.get(module, "")):
+            names = tuple(re.findall(r"\w+", body))
+            checks = frozenset(each for name in names for each in checks_of(name, source))
+            if model.specification in about.split() and checks.intersection(model.checks):
+                found.append(Promise(sentence(theorem), names, checks))
+    return found
+
+
+def checks_of(name: str, source: tla_source.Source) -> Sequence[str]:
+    """The checks that a name in a theorem stands for: itself, or those in the list that it is defined as."""
+    conjuncts = source.definitions[name].conjuncts if name in source.definitions else ()
+    is_list = conjuncts and all(re.fullmatch(r"\w+", conjunct) for conjunct in conjuncts)
+    return conjuncts if is_list else (name,)
+
+
+def sentence(name: str) -> str:
+    """`AReadIsFresh` as "A read is fresh"."""
+    return " ".join(re.findall(r"[A-Z][a-z0-9]*", name)).capitalize()
+
+
+# -- the page ---------------------------------------------------------------------------------------------------------
+
+
+def results_page(specs: Path) -> str:
+    """The text of RESULTS.md: the promises, models and twins of each spec, and the recorded runs."""
+    return "\n".join(_page(read_suites(specs), read_runs(specs))) + "\n"
+
+
+def _page(suites: Mapping[str, Suite], runs: Sequence[LongRun]) -> Iterator[str]:
+    yield "# Models and their results\n"
+    yield f"This page is generated from the specs and from [`{LONG_RUNS}`]({LONG_RUNS}).\n"
+    yield "`checker model --spec SPEC --only NAME` checks a model or a twin. A model passes if everything holds and TLC"
+    yield "finds exactly the number of states below. Small models and twins are checked for each change, and leave no"
+    yield "record. `--record` records the run of a long model, which counts until its modules or configuration change."
+    for spec, suite in suites.items():
+        yield f"\n## {spec.capitalize()}"
+        yield from _promises(suite)
+        yield "\n| model | what happens | distinct states | recorded run |"
+        yield "|---|---|--:|---|"
+        for model in suite.models:
+            run = _describe(current_run(runs, spec, model)) if model in suite.long_models else "(small)"
+            yield f"| {model.name} | {model.says} | {model.states or 0:,} | {run} |"
+        yield "\n| broken twin | why it must fail | in the model | breaks |"
+        yield "|---|---|---|---|"
+        yield from (f"| {twin.name} | {twin.why} | {twin.model} | `{twin.breaks}` |" for twin in suite.twins)
+
+
+def _describe(run: LongRun | None) -> str:
+    return f"holds: {run.day}, TLC {run.tlc}, {run.cpu_seconds:,} s of CPU" if run else "**none, or stale**"
+
+
+def _promises(suite: Suite) -> Iterator[str]:
+    models: dict[Promise, list[str]] = {}
+    for model in suite.models:
+        for promise in promises(model):
+            models.setdefault(promise, []).append(model.name)
+    if models:
+        yield "\n| promise | checked as | in the models | twins that break it |"
+        yield "|---|---|---|--:|"
+    for promise, names in sorted(models.items(), key=lambda item: -len(item[1])):
+        checks = ", ".join(f"`{name}`" for name in promise.names)
+        broken = sum(twin.model in names and twin.breaks in promise.checks for twin in suite.twins)
+        yield f"| {promise.sentence} | {checks} | {', '.join(names)} | {broken} |"

@@ -1,0 +1,472 @@
+"""Does anything notice when the spec is weakened? Tries the traces of a corpus, honest and corrupted, and the models.
+
+If nothing would notice that a condition is gone, the checker is no evidence for that condition. So each weakening
+(checker/modelcheck/weakenings.py) is tried. It is killed if the verdict on any trace of the corpus changes, or if a bounded model
+is violated or has a different number of states. Survivors must be explained in twins/survivors.toml. Only TLC's verdict
+counts: traces that the rules on causes refuse as well must be refused by the replay without them.
+
+One TLC tries many weakenings, each with its own initial states. A weakening that makes TLC fail leaves no verdict,
+which counts as noticed; the others are run again without it.
+
+To save time, a weakening is tried only on the traces and models that use its operator, and only on small models.
+Whatever is left out can add a survivor, but never hide one.
+"""
+
+import re
+import tempfile
+import threading
+import tomllib
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from itertools import accumulate
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from checker.errors import CannotCheck
+from checker.modelcheck.model import Model
+from checker.modelcheck.weakenings import Weakening, switched, weakened
+from checker.replay.behaviours import behaviours_of, read_traces
+from checker.replay.driver import driver_of, source_of
+from checker.replay.trace_data import data_module
+from checker.tla import tla_source, tlc
+from checker.tla.libraries import write_modules
+from checker.tla.tlc_config import sections
+from checker.trace.manifest import Manifest
+from checker.trace.pack import Packer
+
+KILLED_SHARE_MIN: Final = 0.95
+STATES_MAX: Final = 50_000
+"""One TLC takes weakenings until they have this many events to replay. If it fails under one, all that is repeated."""
+
+FIRST_EVENTS: Final = 1_000
+"""A weakening is first tried on its shortest traces, up to this many events; on the others only if it survives."""
+
+MODEL_STATES_MAX: Final = 20_000
+"""The default for the largest model to try: each survivor costs a complete search of each model."""
+
+NO_VERDICT: Final = "no verdict: "
+HEAP_MB: Final = 2048
+SWITCH: Final = "weakened"
+SWITCH_MODULE: Final = "WeakenedSwitch"
+MODULE: Final = "Weakened"
+HONEST: Final = 0
+"""The switch's value for the unchanged spec."""
+
+_REPLACED: Final = frozenset(("SPECIFICATION", "INIT", "NEXT", "CONSTRAINT", "CONSTRAINTS", "VIEW"))
+_REACHED = re.compile(r"^<<(\d+), (\d+), (\d+)>>$")
+_SWITCHED = re.compile(rf"^/\\ {SWITCH} = (\d+)$", re.MULTILINE)
+
+
+class Survivor(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A weakening that nothing can notice, and why that is right. `conjunct` is set if `part` is only a part of one."""
+
+    operator: str
+    part: str
+    why: str
+    instead: str = "TRUE"
+    conjunct: str = ""
+
+    def is_of(self, weakening: Weakening) -> bool:
+        return (self.operator, self.conjunct or self.part, self.part, self.instead) == (
+            weakening.operator,
+            weakening.conjunct,
+            weakening.part,
+            weakening.instead,
+        )
+
+
+class _Survivors(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    survivor: list[Survivor] = []
+
+
+class Judged(msgspec.Struct):
+    """The result for one weakening: how the corpus and the models noticed it, empty if they did not.
+
+    `undecided` names the models for which time ran out.
+    """
+
+    name: str
+    corpus: str = ""
+    models: str = ""
+    undecided: str = ""
+
+    @property
+    def killed(self) -> bool:
+        return bool(self.corpus or self.models)
+
+
+class Report(msgspec.Struct, frozen=True):
+    """All results. `faults` are survivors without an explanation, and explanations without a survivor."""
+
+    judged: list[Judged]
+    faults: list[str]
+
+    @property
+    def killed(self) -> int:
+        return sum(one.killed for one in self.judged)
+
+    @property
+    def exit_code(self) -> int:
+        return 1 if self.faults else 0
+
+
+# -- reading ----------------------------------------------------------------------------------------------------------
+
+
+def read_survivors(path: Path) -> list[Survivor]:
+    """The survivors that are explained; none if the file does not exist."""
+    if not path.exists():
+        return []
+    try:
+        return msgspec.convert(tomllib.loads(path.read_text(encoding="utf-8")), _Survivors).survivor
+    except (OSError, tomllib.TOMLDecodeError, msgspec.ValidationError) as error:
+        raise CannotCheck(f"{path}: {error}") from error
+
+
+# -- the corpus -------------------------------------------------------------------------------------------------------
+
+
+Trials = Mapping[Weakening, Sequence[int]]
+"""Weakenings, each with the keys of the traces to try it on."""
+
+
+class Corpus:
+    """The traces of a run as TLC gets them. A trace that the spec refuses is cut after the refused event.
+
+    So no later event can refuse it in place of the condition that was removed.
+    """
+
+    def __init__(self, tool: tlc.Tool, manifest: Manifest, run: Path, timeout_s: float) -> None:
+        self._tool = tool
+        self._manifest = manifest
+        self._timeout_s = timeout_s
+        self._traces = read_traces(run, manifest)
+        self._behaviours = {
+            key: indices for key, indices in enumerate(behaviours_of(self._traces, manifest)) if indices
+        }
+        if not self._behaviours:
+            raise CannotCheck(f"{run}: there is no trace of {manifest.name} here")
+        source = source_of(manifest)
+        self._operators = {
+            self._traces.kinds.index(name): source.used_by([kind.replay]) for name, kind in manifest.kinds.items()
+        }
+        self.names = {key: self._traces.keys[key] for key in self._behaviours}
+        self.accepted = self._cut()
+        self.events = self._events(self._behaviours)
+
+    def _cut(self) -> frozenset[int]:
+        """Cut each refused trace after the refused event; return the keys of the accepted traces."""
+        cursors = self._reached({}, {HONEST: list(self._behaviours)}, every_state=True)
+        accepted = set()
+        for key, indices in self._behaviours.items():
+            last = max(cursors[HONEST, key])
+            if last > len(indices):
+                accepted.add(key)
+            self._behaviours[key] = indices[:last]
+        return frozenset(accepted)
+
+    def judge(self, weakenings: Sequence[Weakening], pool: ThreadPoolExecutor | None = None) -> list[str]:
+        """How the corpus notices each weakening: the verdict on one of its traces changes. Empty if none does."""
+        first, others = {}, {}
+        for weakening in weakenings:
+            keys = self._concerned(weakening)
+            count = sum(events <= FIRST_EVENTS for events in accumulate(len(self._behaviours[key]) for key in keys))
+            first[weakening], others[weakening] = keys[:count], keys[count:]
+        noticed = dict.fromkeys(weakenings, "")
+        for trials in (first, others):
+            groups = self._groups({one: keys for one, keys in trials.items() if keys and not noticed[one]})
+            for findings in pool.map(self._try, groups) if pool else map(self._try, groups):
+                noticed |= findings
+        return [noticed[weakening] for weakening in weakenings]
+
+    def _concerned(self, weakening: Weakening) -> list[int]:
+        """The traces on which a weakening can make a difference, shortest first.
+
+        An assignment matters wherever its operator is applied; a guard only where it may have refused an event.
+        """
+        kinds = {kind for kind, operators in self._operators.items() if weakening.operator in operators}
+        events = self._behaviours
+        if weakening.is_of_guard:
+            events = {key: indices[-1:] for key, indices in events.items() if key not in self.accepted}
+        keys = [key for key, indices in events.items() if any(self._traces.kind[index] in kinds for index in indices)]
+        return sorted(keys, key=lambda key: len(self._behaviours[key]))
+
+    def _events(self, keys: Iterable[int]) -> int:
+        return sum(len(self._behaviours[key]) for key in keys)
+
+    def _groups(self, trials: Trials) -> Iterator[Trials]:
+        group: dict[Weakening, Sequence[int]] = {}
+        for weakening, keys in trials.items():
+            group[weakening] = keys
+            if sum(map(self._events, group.values())) >= STATES_MAX:
+                yield group
+                group = {}
+        if group:
+            yield group
+
+    def _try(self, trials: Trials) -> dict[Weakening, str]:
+        noticed = {}
+        left = dict(enumerate(trials, start=HONEST + 1))
+        while left:
+            try:
+                reached = self._reached(left, {switch: trials[weakening] for switch, weakening in left.items()})
+            except _NoVerdict as failed:
+                noticed[left.pop(failed.switch)] = failed.finding
+                continue
+            for switch, weakening in left.items():
+                noticed[weakening] = self._difference(trials[weakening], {key for own, key in reached if own == switch})
+            break
+        return noticed
+
+    def _difference(self, tried: Sequence[int], accepted: set[int]) -> str:
+        before = self.accepted.intersection(tried)
+        differences = []
+        for verdict, keys in (("accepts", accepted - before), ("refuses", before - accepted)):
+            if keys:
+                more = f" and {len(keys) - 1} more" if len(keys) > 1 else ""
+                differences.append(f"{verdict} {self.names[min(keys)]!r}{more}")
+        return "; ".join(differences)
+
+    def _write(self, folder: Path, keys: Sequence[int]) -> None:
+        packer = Packer(self._manifest, self._traces)
+        packed = [packer.pack(key, self._behaviours[key], packer.records(self._behaviours[key])) for key in keys]
+        with (folder / "TraceData.tla").open("w", encoding="utf-8") as file:
+            file.writelines(data_module(packer, packed))
+
+    def _reached(
+        self, weakenings: dict[int, Weakening], tried: Mapping[int, Sequence[int]], *, every_state: bool = False
+    ) -> dict[tuple[int, int], list[int]]:
+        """(switch, key of a trace) -> the cursors reached: all of them, or only those past the trace's end.
+
+        `tried` has the keys for each value of the switch. Raises _NoVerdict if TLC fails under one of the weakenings.
+        """
+        keys = sorted({key for own in tried.values() for key in own})
+        number = {key: place for place, key in enumerate(keys, start=1)}
+        numbers = {switch: [number[key] for key in own] for switch, own in tried.items()}
+        with tempfile.TemporaryDirectory(prefix="weaken-") as scratch:
+            folder = Path(scratch)
+            _write_switched(folder, self._manifest, weakenings, numbers, every_state)
+            self._write(folder, keys)
+            outcome = tlc.run(
+                self._tool,
+                folder / f"{MODULE}.tla",
+                folder / f"{MODULE}.cfg",
+                heap_mb=HEAP_MB,
+                is_short=sum(map(self._events, tried.values())) <= tlc.SHORT_STATES_MAX,
+                timeout_s=self._timeout_s,
+            )
+        if outcome.error is not None:
+            found = _SWITCHED.search(outcome.behaviour[-1]) if outcome.behaviour else None
+            if found is None or int(found[1]) == HONEST:
+                raise CannotCheck(f"the corpus cannot be replayed: {outcome.error}")
+            raise _NoVerdict(int(found[1]), outcome.error.partition("\n")[0])
+        reached: dict[tuple[int, int], list[int]] = {}
+        for line in outcome.printed:
+            if match := _REACHED.match(line):
+                reached.setdefault((int(match[1]), keys[int(match[2]) - 1]), []).append(int(match[3]))
+        return reached
+
+
+class _NoVerdict(Exception):
+    """TLC failed under one weakening."""
+
+    def __init__(self, switch: int, finding: str) -> None:
+        super().__init__(finding)
+        self.switch = switch
+        self.finding = NO_VERDICT + finding
+
+
+def _write_switched(
+    folder: Path, manifest: Manifest, weakenings: dict[int, Weakening], traces: dict[int, list[int]], every_state: bool
+) -> None:
+    """Write the spec with a switch that selects a weakening, and a trace module that tries each on its traces."""
+    write_modules(manifest.search_path, folder)
+    by_module: dict[str, list[tuple[int, Weakening]]] = {}
+    for number, weakening in weakenings.items():
+        by_module.setdefault(weakening.module, []).append((number, weakening))
+    for module, own in by_module.items():
+        path = folder / f"{module}.tla"
+        path.write_text(switched(path.read_text(encoding="utf-8"), own, SWITCH, SWITCH_MODULE), encoding="utf-8")
+    (folder / f"{SWITCH_MODULE}.tla").write_text(f"---- MODULE {SWITCH_MODULE} ----\nVARIABLE {SWITCH}\n====\n")
+    config = dict[str, str]()
+    for keyword, body in sections(driver_of(manifest).config):
+        config[keyword] = f"{config.get(keyword, '')}{body}\n"
+    init, step = _init_and_next(manifest, config)
+    view = config.get("VIEW", "").strip()
+    trials = "".join(
+        f"\n    \\/ trace \\in {{{', '.join(map(str, numbers))}}} /\\ {SWITCH} = {switch}"
+        for switch, numbers in traces.items()
+    )
+    skipped = "FALSE" if every_state else "cursor <= Len(Traces[trace])"
+    (folder / f"{MODULE}.tla").write_text(
+        f"---- MODULE {MODULE} ----\nEXTENDS {manifest.trace_module}, {SWITCH_MODULE}\n"
+        f"SwitchedTrials =={trials}\n"
+        f"SwitchedInit == {init} /\\ SwitchedTrials\n"
+        f"SwitchedNext == {step} /\\ UNCHANGED {SWITCH}\n"
+        f"SwitchedReached == {skipped} \\/ PrintT(<<{SWITCH}, trace, cursor>>)\n"
+        + (f"SwitchedView == <<{SWITCH}, {view}>>\n" if view else "")
+        + "====\n",
+        encoding="utf-8",
+    )
+    kept = "".join(f"{keyword}{body.rstrip()}\n" for keyword, body in config.items() if keyword not in _REPLACED)
+    (folder / f"{MODULE}.cfg").write_text(
+        f"{kept}INIT SwitchedInit\nNEXT SwitchedNext\nCONSTRAINT SwitchedReached\n"
+        + ("VIEW SwitchedView\n" if view else ""),
+        encoding="utf-8",
+    )
+
+
+def _init_and_next(manifest: Manifest, config: dict[str, str]) -> tuple[str, str]:
+    if "INIT" in config and "NEXT" in config:
+        return config["INIT"].strip(), config["NEXT"].strip()
+    name = config.get("SPECIFICATION", "").strip()
+    text = (manifest.modules / f"{manifest.trace_module}.tla").read_text(encoding="utf-8")
+    found = re.search(rf"^{name}\s*==\s*(\w+)\s*/\\\s*\[\]\s*\[(\w+)\]_", text, re.MULTILINE) if name else None
+    if found is None:
+        raise CannotCheck(
+            f"{manifest.trace_config}: name INIT and NEXT, or a SPECIFICATION that is written as "
+            f"Init /\\ [][Next]_variables; it is {name or 'missing'}"
+        )
+    return found[1], found[2]
+
+
+# -- the models -------------------------------------------------------------------------------------------------------
+
+
+class ModelJudge:
+    """Checks bounded models of a weakened spec, quickest first, until one differs from what its header promises."""
+
+    def __init__(self, tool: tlc.Tool, models: Sequence[Model], timeout_s: float) -> None:
+        self._tool = tool
+        self._models = [(model, _operators(model), threading.Lock()) for model in models]
+        self._timeout_s = timeout_s
+        self._confirmed: set[str] = set()
+
+    def judge(self, weakening: Weakening) -> tuple[str, str]:
+        """How a model notices the weakening, and which models ran out of time; each may be empty."""
+        undecided = []
+        for model, operators, lock in self._models:
+            if (weakening.module, weakening.operator) not in operators:
+                continue
+            with lock:
+                if model.name not in self._confirmed:
+                    self._confirm(model)
+            noticed, out_of_time = self._weakened(model, weakening)
+            if noticed:
+                return f"{model.name}: {noticed}", ""
+            undecided += [out_of_time] if out_of_time else []
+        return "", "; ".join(undecided)
+
+    def _confirm(self, model: Model) -> None:
+        """Check the model with the unchanged spec: unless it is as its header promises, it can detect nothing."""
+        outcome = self._check(model, model.module.parent)
+        if outcome.violated is not None or outcome.error is not None or outcome.distinct != model.states:
+            raise CannotCheck(
+                f"the model {model.name} is not as its head promises, with the spec as it is: "
+                f"{outcome.violated or outcome.error or f'{outcome.distinct} distinct states'}; see `checker model`"
+            )
+        self._confirmed.add(model.name)
+
+    def _weakened(self, model: Model, weakening: Weakening) -> tuple[str, str]:
+        with tempfile.TemporaryDirectory(prefix="weaken-") as scratch:
+            folder = Path(scratch)
+            write_modules([model.module.parent], folder)
+            path = folder / f"{weakening.module}.tla"
+            path.write_text(weakened(path.read_text(encoding="utf-8"), weakening), encoding="utf-8")
+            outcome = self._check(model, folder)
+        promised = model.states or 0
+        if outcome.violated is not None:
+            return f"{outcome.violated} is violated", ""
+        if outcome.distinct > promised or (outcome.finished and outcome.distinct != promised):
+            more = "" if outcome.finished else " and more"
+            return f"{outcome.distinct:,} states{more}, not {promised:,}", ""
+        if outcome.timed_out:
+            return "", f"{model.name}: {self._timeout_s:g} s were not enough"
+        if outcome.error is None:
+            return "", ""
+        if not outcome.behaviour:
+            raise CannotCheck(f"{weakening.name}: that is no spec: {outcome.error}")
+        return NO_VERDICT + outcome.error.partition("\n")[0], ""
+
+    def _check(self, model: Model, folder: Path) -> tlc.Outcome:
+        return tlc.run(
+            self._tool,
+            folder / model.module.name,
+            model.config,
+            heap_mb=HEAP_MB,
+            is_short=model.is_short,
+            timeout_s=self._timeout_s,
+        )
+
+
+def _operators(model: Model) -> set[tuple[str, str]]:
+    """The definitions that a model's steps use, each as (module, name)."""
+    source = tla_source.read(model.module.parent, model.module.stem)
+    config = sections(model.config.read_text(encoding="utf-8"))
+    names = [body.strip() for keyword, body in config if keyword in ("SPECIFICATION", "NEXT")]
+    return {(source.definitions[name].module, name) for name in source.used_by(names)}
+
+
+# -- judging ----------------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class Judges:
+    """Everything that may notice a weakening. With `each`, the models also check those that the corpus has noticed."""
+
+    corpora: Sequence[Corpus]
+    models: ModelJudge
+    each: bool
+    jobs: int
+
+    def judge(self, weakenings: Sequence[Weakening], seen: Callable[[Judged], None]) -> list[Judged]:
+        """Judge all weakenings, and pass each result to `seen` as soon as it is complete."""
+        judged = [Judged(weakening.name) for weakening in weakenings]
+        with ThreadPoolExecutor(self.jobs) as pool:
+            try:
+                for corpus in self.corpora:
+                    left = [number for number, one in enumerate(judged) if not one.corpus]
+                    noticed = corpus.judge([weakenings[number] for number in left], pool)
+                    for number, finding in zip(left, noticed, strict=True):
+                        judged[number].corpus = finding
+                waiting = [number for number, one in enumerate(judged) if self.each or not one.killed]
+                for number, one in enumerate(judged):
+                    if number not in waiting:
+                        seen(one)
+                found = pool.map(self.models.judge, [weakenings[number] for number in waiting])
+                for number, (finding, undecided) in zip(waiting, found, strict=True):
+                    judged[number].models, judged[number].undecided = finding, undecided
+                    seen(judged[number])
+            except BaseException:
+                pool.shutdown(wait=False, cancel_futures=True)
+                tlc.stop_all()
+                raise
+        return judged
+
+
+def report(
+    judged: Sequence[Judged], weakenings: Sequence[Weakening], survivors: Iterable[Survivor], *, whole: bool
+) -> Report:
+    """Compare with the explained survivors. `whole`: all weakenings were judged, so each explanation must match one."""
+    faults = []
+    explained: set[str] = set()
+    for survivor in survivors:
+        names = [weakening.name for weakening in weakenings if survivor.is_of(weakening)]
+        explained.update(names)
+        if not names and whole:
+            faults.append(f"survivors.toml: there is no condition {survivor.part!r} in {survivor.operator}: remove it")
+    for one in judged:
+        if one.killed and one.name in explained:
+            faults.append(
+                f"{one.name}: explained as a survivor, but {one.corpus or one.models}: remove the explanation"
+            )
+        elif not one.killed and one.name not in explained:
+            late = f" (in time: {one.undecided})" if one.undecided else ""
+            faults.append(f"{one.name}: nothing notices{late}: add a trace or a model that does, or explain it")
+    killed = sum(one.killed for one in judged)
+    if whole and killed < KILLED_SHARE_MIN * len(judged):
+        faults.append(f"only {killed} of {len(judged)} are noticed; it must be {KILLED_SHARE_MIN:.0%}")
+    return Report(list(judged), faults)

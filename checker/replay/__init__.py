@@ -1,0 +1,1 @@
+"""Replays traces through TLC, and explains a refusal."""

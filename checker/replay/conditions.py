@@ -1,0 +1,88 @@
+"""Which parts of a spec's conditions were ever evaluated for the traces of a run.
+
+An accepted trace says nothing about `b` in `a => b` if `a` never held, nor in `a \\/ b` if `a` always did: TLC never
+evaluated it. TLC counts how often it evaluates each expression; this module maps the counts to parts of conjuncts.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Final
+
+from checker.errors import CannotCheck
+from checker.modelcheck.weakenings import operators
+from checker.replay.behaviours import behaviours_of, read_traces
+from checker.replay.driver import source_of
+from checker.replay.replay import Replay
+from checker.tla import tla_source, tlc
+from checker.tla.libraries import module_texts
+from checker.trace.manifest import Manifest
+
+BEFORE: Final = ("=>", "\\/", "THEN", "ELSE")
+"""What precedes an expression that is evaluated only sometimes."""
+_NO_PLACE: Final = ("(", "/\\", "\\/")
+"""Tokens that may begin an expression, but that TLC skips when it reports where the expression begins."""
+_OPENING: Final = ("(", "[", "{", "<<")
+_CLOSING: Final = (")", "]", "}", ">>", "ELSE")
+
+
+@dataclass(frozen=True, slots=True)
+class Part:
+    """A part of a conjunct of an action, and where it begins."""
+
+    operator: str
+    conjunct: str
+    text: str
+    place: tlc.Place
+
+
+def parts(manifest: Manifest) -> list[Part]:
+    """Every part that is evaluated only sometimes, in every action that the traces replay."""
+    source = source_of(manifest)
+    texts = module_texts(manifest.search_path)
+    found: list[Part] = []
+    for operator in operators(manifest, source):
+        lines = texts[operator.module].splitlines()
+        for conjunct, own in zip(operator.conjuncts, operator.lines, strict=True):
+            if not tla_source.has_prime(conjunct):
+                found += _parts(operator, conjunct, own.start, [lines[number] for number in own])
+    return found
+
+
+def _parts(operator: tla_source.Definition, conjunct: str, first: int, lines: Sequence[str]) -> Iterator[Part]:
+    text = "\n".join(lines)
+    tokens = list(tla_source.tokens(text))
+    for number, (_, token) in enumerate(tokens):
+        if token not in BEFORE or number == 0:
+            continue
+        begins = next((each for each in tokens[number + 1 :] if each[1] not in _NO_PLACE), None)
+        if begins is None or begins[1] in ("TRUE", "FALSE") or begins[1].isdigit():
+            continue
+        line, column = text.count("\n", 0, begins[0]), begins[0] - text.rfind("\n", 0, begins[0])
+        part = text[tokens[number + 1][0] : _end(tokens[number + 1 :], len(text))]
+        yield Part(operator.name, conjunct, " ".join(part.split()), (operator.module, first + line + 1, column))
+
+
+def _end(tokens: Sequence[tuple[int, str]], end: int) -> int:
+    """Where the part that begins with these tokens ends: at the closing bracket of an enclosing expression."""
+    depth = 0
+    for at, token in tokens:
+        depth += (token in _OPENING) - (token in _CLOSING)
+        if depth < 0:
+            return at
+    return end
+
+
+def evaluated(tool: tlc.Tool, manifest: Manifest, run: Path, *, timeout_s: float | None = None) -> frozenset[tlc.Place]:
+    """The start of each expression that TLC evaluates while it replays a run's traces. Raises CannotCheck."""
+    traces = read_traces(run, manifest)
+    behaviours = {key: own for key, own in enumerate(behaviours_of(traces, manifest)) if len(own)}
+    if not behaviours:
+        raise CannotCheck(f"{run}: there is no trace of {manifest.name} here")
+    counting = replace(tool, options=(*tool.options, *tlc.COUNTING))
+    with Replay(manifest, traces, counting, jvms=1, timeout_s=timeout_s) as replay:
+        packed = [replay.packer.pack(key, own, replay.packer.records(own)) for key, own in behaviours.items()]
+        outcome, _ = replay.run_beside(packed, "Counting", "", "")
+    if outcome.error is not None:
+        raise CannotCheck(f"{run}: the traces cannot be replayed: {outcome.error}")
+    return outcome.evaluated

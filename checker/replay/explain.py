@@ -1,0 +1,169 @@
+"""Explains a refusal, as text and as values: the event, the false condition, what led to it, and the alternatives.
+
+TLC finds the false condition (checker/replay/evaluate.py and probe.py); the first few refusals are explained in full. What led
+to an event are its causes, their causes and so on, across nodes, and what its own node did with the same key before.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from msgspec import UNSET
+
+from checker.replay.evaluate import Evaluated, Explanation, first_false
+from checker.replay.probe import probe
+from checker.replay.replay import Replay
+from checker.tla.tla_source import Source
+from checker.trace.causes import CauseFault
+from checker.trace.load import Event, spelled
+from checker.verdict import Conjunct, Refusal
+
+EXPLAINED_MAX: Final = 5
+"""How many refusals are explained in full; each takes a TLC of its own, a second or two."""
+
+BRIEF_EVENTS_MAX: Final = 200_000
+"""For the other refusals, only the first false condition is named, until their traces add up to this many events."""
+
+CAUSES_MAX: Final = 12
+"""How many of the events that led to a refused one are named."""
+
+SHOWN_CHARACTERS_MAX: Final = 400
+"""Longer values are cut in the text; verdict.json has them in full."""
+
+
+@dataclass(frozen=True, slots=True)
+class Found:
+    """A key whose behaviour was refused: by the spec at the event at `place` (from 0), or earlier by a rule on causes.
+
+    `place` is None if the spec accepts everything before the fault, or if it is not known (see Replayed).
+    """
+
+    key: int
+    place: int | None
+    fault: CauseFault | None
+
+
+def explain(replay: Replay, refused: Sequence[Found]) -> list[Refusal]:
+    """Explain each refusal: the first EXPLAINED_MAX in full, in parallel; the others briefly."""
+    modules = replay.driver.source
+    explanations = dict(_explanations(replay, modules, refused))
+    full = {number: each for number, each in explanations.items() if number < EXPLAINED_MAX}
+    brief = {number: each for number, each in explanations.items() if number >= EXPLAINED_MAX}
+    running = replay.pool.map(Explanation.evaluate, full.values())
+    evaluated = dict(zip(brief, first_false(replay, list(brief.values())), strict=True))
+    evaluated.update(zip(full, running, strict=True))
+    unclear = {number: each for number, each in explanations.items() if not _is_clear(evaluated[number])}
+    for number, probed in zip(unclear, probe(replay, modules, list(unclear.values())), strict=True):
+        if probed.conjuncts or not evaluated[number].conjuncts:
+            evaluated[number] = probed
+    return [_refusal(replay, found, evaluated.get(number, Evaluated())) for number, found in enumerate(refused)]
+
+
+def _explanations(replay: Replay, modules: Source, refused: Sequence[Found]) -> Iterator[tuple[int, Explanation]]:
+    """The refusals for TLC to look into, each with its number: the first ones, and others up to BRIEF_EVENTS_MAX."""
+    events = 0
+    for number, found in enumerate(refused):
+        if found.place is None:
+            continue
+        events += found.place if number >= EXPLAINED_MAX else 0
+        if events <= BRIEF_EVENTS_MAX:
+            event = replay.traces.event(replay.behaviour(found.key)[found.place])
+            yield number, Explanation(replay, modules, found.key, found.place, event)
+
+
+def _is_clear(evaluated: Evaluated) -> bool:
+    """Is one of the guards false, other than one that searches for a value?"""
+    return any(each.holds is False and not each.text.startswith("\\E") for each in evaluated.conjuncts)
+
+
+def _refusal(replay: Replay, found: Found, evaluated: Evaluated) -> Refusal:
+    behaviour, fault = replay.behaviour(found.key), found.fault
+    position = fault.position if fault is not None else found.place
+    event = replay.traces.event(behaviour[position or 0])
+    led_there = _led_there(replay, found.key, position or 0)
+    where = f"event {position + 1} of {len(behaviour)}" if position is not None else "this event or a later one"
+    why = f"{fault.rule}: {fault.text}" if fault is not None else evaluated.reason
+    lines = [
+        f"{event.key}: {event.kind} {event.id}, {where}: {why}",
+        f"  {event.file}:{event.line}",
+        *_lines("the event", [_fields(replay, event)]),
+        *_conditions(evaluated.conjuncts),
+        *_lines("the state before it", [f"{name}: {text}" for name, text in evaluated.state.items()]),
+        *_lines(f"what {event.node} could have done instead", evaluated.enabled),
+        *_lines("what led there, newest first", [_one_line(replay, earlier) for earlier in led_there]),
+        *([f"  {evaluated.note}"] if evaluated.note else []),
+    ]
+    return Refusal(
+        key=event.key,
+        event=event.id,
+        file=event.file,
+        line=event.line,
+        position=0 if position is None else position + 1,
+        action=event.kind,
+        text="\n".join(lines),
+        rule=fault.rule if fault is not None else "",
+        conjuncts=evaluated.conjuncts,
+        causes=[earlier.id for earlier in led_there],
+        state=evaluated.state,
+        enabled=evaluated.enabled,
+    )
+
+
+def _conditions(conjuncts: list[Conjunct]) -> Iterator[str]:
+    """The conditions, grouped by operator, with the false ones marked."""
+    of = ""
+    for conjunct in conjuncts:
+        if conjunct.of != of:
+            of = conjunct.of
+            yield f"  {_cut(of)}"
+        mark = {True: "   holds", False: "-> FALSE", None: " no value"}[conjunct.holds]
+        yield f"   {mark}  {_cut(conjunct.text)}"
+        if conjunct.differences:
+            yield from (f"               {_cut(line)}" for line in conjunct.differences)
+        elif conjunct.left and conjunct.holds is not True:
+            yield f"               left:  {_cut(conjunct.left)}"
+            yield f"               right: {_cut(conjunct.right)}"
+    if conjuncts and all(conjunct.holds for conjunct in conjuncts):
+        yield "  every condition on the state before it holds: no action does what it says of the state after it"
+
+
+def _led_there(replay: Replay, key: int, position: int) -> list[Event]:
+    """The event's causes, their causes and so on, and each one's predecessor on its node for this key: newest first."""
+    traces, behaviour = replay.traces, replay.behaviour(key)
+    places = {index: place for place, index in enumerate(behaviour[:position])}
+    before: dict[int, int] = {}
+    last: dict[str, int] = {}
+    for index in behaviour[: position + 1]:
+        node = traces.node(index)
+        if node in last:
+            before[index] = last[node]
+        last[node] = index
+    found: set[int] = set()
+    waiting = [behaviour[position]]
+    while waiting and len(found) < CAUSES_MAX:
+        index = waiting.pop(0)
+        own = [*traces.causes_of(index), *([before[index]] if index in before else [])]
+        fresh = [cause for cause in own if cause in places and cause not in found]
+        found.update(fresh[: CAUSES_MAX - len(found)])
+        waiting.extend(fresh)
+    return [traces.event(index) for index in sorted(found, key=places.__getitem__, reverse=True)]
+
+
+def _one_line(replay: Replay, event: Event) -> str:
+    return f"{event.id} {event.kind} {_fields(replay, event)}"
+
+
+def _fields(replay: Replay, event: Event) -> str:
+    kind = replay.manifest.kinds[event.kind]
+    logged = [name for name in kind.fields if event.fields.get(name) is not UNSET]
+    return ", ".join(f"{name} {spelled(event.fields.get(name))}" for name in logged)
+
+
+def _lines(title: str, lines: list[str]) -> Iterator[str]:
+    if lines:
+        yield f"  {title}:"
+        yield from (f"    {_cut(line)}" for line in lines)
+
+
+def _cut(text: str) -> str:
+    return text if len(text) <= SHOWN_CHARACTERS_MAX else text[:SHOWN_CHARACTERS_MAX] + " …"

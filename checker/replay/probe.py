@@ -1,0 +1,287 @@
+"""Finds where an action fails when it is more than a flat list of guards: inside \\E and \\/, or on a primed conjunct.
+
+The action is copied with a print around each innermost formula, and TLC evaluates the copy under ENABLED in the states
+before the refused event. TLC searches depth first and from left to right, so the prints spell out every attempt to take
+the step. The attempt that satisfied the most formulas is the explanation. Comparisons of record fields count
+even if an earlier one failed, so that of the messages in a bag the nearest is chosen, whichever field is wrong.
+"""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Final, Literal, cast
+
+from checker.replay.driver import IN_NEXT, STEP
+from checker.replay.evaluate import EVENT, Evaluated, Explanation
+from checker.replay.replay import Replay
+from checker.tla import tla_source
+from checker.tla.tla_formula import AND, Exists, If, Junction, Let, body_of, one_line, outermost
+from checker.tla.tla_value import Function, Value, parse
+from checker.verdict import Conjunct
+
+MODULE: Final = "TraceProbe"
+CALL_DEPTH_MAX: Final = 10
+POINTS_MAX: Final = 3_000
+"""Beyond this many prints, no further operators are looked into."""
+
+ALTERNATIVES_MAX: Final = 3
+"""How many disjuncts are shown that failed after getting equally far."""
+
+_OUTSIDE_NEXT: Final = "its action allows it, but it is not a step of the spec's Next"
+_NEXT_REMEDY: Final = (
+    "if Next has bounds for model checking, raise them in spec.constants, or set spec.check_next = false"
+)
+
+_BOOKKEEPING = re.compile(rf"\b({STEP}|TraceVariables)\b")
+_FIELD = re.compile(r"(?<![\w.])(?!e\.)(\w+)\.(\w+)")
+"""A field of a record other than the event."""
+_PRINTED = re.compile(r'^<<\s*"(state|passed|failed|enabled)",\s*(\d+),\s*(.*?)\s*>>$', re.DOTALL)
+
+
+@dataclass(frozen=True, slots=True)
+class _Point:
+    """A place in the copy that prints. Points are numbered in the order of the text; `scope` is the call around one."""
+
+    role: Literal["call", "choice", "branch", "formula"]
+    scope: int
+    text: str = ""
+    names: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class _Attempt:
+    """The points that TLC passed, each with the values printed there, and the formula at which it then failed."""
+
+    passed: Mapping[int, str]
+    failed: int
+    sides: Sequence[Value]
+    held_later: int
+
+
+@dataclass(slots=True)
+class _State:
+    """A state before a refused event: the values of Explanation.state_probes, and all attempts to leave it."""
+
+    values: str
+    attempts: list[_Attempt] = field(default_factory=list)
+
+
+def probe(replay: Replay, source: tla_source.Source, explanations: Sequence[Explanation]) -> list[Evaluated]:
+    """Explain all these refusals with one TLC."""
+    if not explanations:
+        return []
+    replaced = frozenset(re.findall(r"(\w+)\s*<-", replay.driver.config))
+    # A thorough copy evaluates arguments and comparisons that the action itself would skip, which may have no value.
+    for is_thorough in (True, False):
+        copy = _Copy(source, replaced, is_thorough=is_thorough)
+        definitions = _definitions(copy, explanations, is_generated=replay.manifest.spec is not None)
+        packed = [each.packed for each in explanations]
+        outcome, _ = replay.run_beside(packed, MODULE, definitions, "CONSTRAINT TraceProbed")
+        if outcome.error is None:
+            states = _dead_ends(outcome.printed)
+            return [_explained(each, copy, states.get(number, [])) for number, each in enumerate(explanations, 1)]
+    return [Evaluated(note=f"TLC could not look into the action: {outcome.error}")] * len(explanations)
+
+
+class _Copy:
+    """Copies formulas with prints. All that it adds is infix, so the original text can stay in its columns."""
+
+    def __init__(self, source: tla_source.Source, replaced: frozenset[str], *, is_thorough: bool) -> None:
+        self.source = source
+        self.points = [_Point("call", 0)]
+        self.definitions: list[str] = []
+        self._replaced = replaced
+        self._is_thorough = is_thorough
+        self._mapped: frozenset[str] = frozenset()
+
+    def step(self, operator: str) -> str:
+        """A copy of an event's action and, if the module has it, of the check that it is a step of Next."""
+        self._mapped = frozenset()
+        action = self.formula(f"{operator}(e)")
+        if IN_NEXT not in self.source.definitions:
+            return action
+        self._mapped = self.source.used_by([operator])
+        return f"({action} /\\ {self.formula(IN_NEXT)})"
+
+    def formula(self, text: str, calls: tuple[int, ...] = (0,), later: Sequence[str] = ()) -> str:
+        """An equivalent formula that prints. It is inside the `calls`, and followed by the `later` conjuncts."""
+        match outermost(text):
+            case Junction(operator, parts) if operator == AND:
+                copies = [self.formula(part, calls, (*parts[at:], *later)) for at, part in enumerate(parts, 1)]
+                return "(" + " /\\ ".join(copies) + ")"
+            case Junction(_, parts):
+                mark = _print("passed", self._add(_Point("branch", calls[-1])))
+                # Of Next, only the disjuncts that have most in common with the event's action are worth showing.
+                shared = {part: len(self._mapped & self.source.used_by(re.findall(r"\w+", part))) for part in parts}
+                most = max(shared.values())
+                copies = [self.formula(part, calls) if shared[part] == most else _verbatim(part) for part in parts]
+                return "(" + " \\/ ".join(f"({mark} /\\ {each})" for each in copies) + ")"
+            case Exists() as exists:
+                return self._exists(exists, calls)
+            case Let(head, body):
+                return f"(\n{head} {self.formula(body, calls)})"
+            case If(condition, then, otherwise):
+                first, second = (
+                    self.formula(then, calls, later),
+                    self.formula(otherwise, calls) if otherwise else "TRUE",
+                )
+                return f"(IF {_verbatim(condition)} THEN {first} ELSE {second})"
+            case _:
+                return self._call(text, calls) or self._innermost(text, calls[-1], later)
+
+    def _add(self, point: _Point) -> int:
+        self.points.append(point)
+        return len(self.points) - 1
+
+    def _exists(self, exists: Exists, calls: tuple[int, ...]) -> str:
+        names = tuple(name for name, _ in exists.bounds)
+        shown = ", ".join(f"{name} \\in {one_line(members)}" for name, members in exists.bounds)
+        bounds = ", ".join(f"{name} \\in {_verbatim(members)}" for name, members in exists.bounds)
+        number = self._add(_Point("choice", calls[-1], f"\\E {shown}", names))
+        search = f"\\E {bounds} : {_print('passed', number, names)} /\\ {self.formula(exists.body, calls)}"
+        return f"(IF (\\E {bounds} : TRUE) THEN ({search}) ELSE ~{_print('failed', number, ['0'])})"
+
+    def _call(self, text: str, calls: tuple[int, ...]) -> str | None:
+        name, arguments = tla_source.call(text) or (text.strip(), [])
+        called = self.source.definitions.get(name)
+        if called is None or name in self._replaced or len(calls) > CALL_DEPTH_MAX or len(self.points) > POINTS_MAX:
+            return None
+        if not all(map(str.isidentifier, called.parameters)):  # it takes an operator
+            return None
+        if name in called.words and any(self.points[call].text == name for call in calls):
+            return None
+        given = zip(called.parameters, arguments, strict=False) if self._is_thorough else ()
+        names = tuple(parameter for parameter, each in given if each != "e" and not tla_source.has_prime(each))
+        number = self._add(_Point("call", calls[-1], name, names))
+        body = self.formula(body_of(called), (*calls, number))
+        parameters = f"({', '.join(called.parameters)})" if called.parameters else ""
+        self.definitions.append(f"{MODULE}_{number}{parameters} == {_print('passed', number, names)} /\\ {body}")
+        return f"({MODULE}_{number}\n{text.replace(name, ' ' * len(name), 1)}\n)"
+
+    def _innermost(self, text: str, scope: int, later: Sequence[str]) -> str:
+        """The formula may assign a variable, so IF cannot test it: a register of TLC records whether it held."""
+        if _BOOKKEEPING.search(text):
+            return _verbatim(text)
+        number = self._add(_Point("formula", scope, one_line(text)))
+        held = f"{_verbatim(text)} /\\ TLCSet({number}, TRUE) /\\ {_print('passed', number)}"
+        score = " + ".join(["0", *self._scores(later if self._is_thorough and _FIELD.search(text) else ())])
+        failed = f"~TLCGet({number}) /\\ ~{_print('failed', number, [score, *_sides(text)])}"
+        return f"(TLCSet({number}, FALSE) /\\ (({held}) \\/ ({failed})))"
+
+    def _scores(self, conjuncts: Sequence[str]) -> Iterator[str]:
+        """For each comparison of record fields, 1 if the records have these fields and it holds, else 0."""
+        for text in conjuncts:
+            fields = [f'"{name}" \\in DOMAIN {record}' for record, name in _FIELD.findall(text)]
+            formula = outermost(text)
+            # an implication that holds vacuously brings no message nearer
+            parts = [formula.condition, formula.then] if isinstance(formula, If) else [text]
+            if fields and tla_source.comparison(parts[-1]) and not self.source.is_action(text):
+                yield f"(IF {f' {AND} '.join([*fields, *map(_verbatim, parts)])} THEN 1 ELSE 0)"
+
+
+def _sides(text: str) -> list[str]:
+    """The sides of a comparison, in their columns. After `x' \\in S` has failed, x' may have no value."""
+    compared = tla_source.comparison(text)
+    if compared is None or (compared[1] == "\\in" and re.fullmatch(r"\w+'", compared[0])):
+        return []
+    starts = (text.index(compared[0]), text.rindex(compared[2]))
+    return [_verbatim(re.sub(r"\S", " ", text[:at]) + side) for at, side in zip(starts, compared[::2], strict=True)]
+
+
+def _verbatim(text: str) -> str:
+    return f"(\n{text}\n)"
+
+
+def _print(tag: str, number: int | str, values: Sequence[str] = ()) -> str:
+    return f'PrintT(<<"{tag}", {number}, <<{", ".join(values)}>> >>)'
+
+
+def _definitions(copy: _Copy, explanations: Sequence[Explanation], *, is_generated: bool) -> str:
+    event = f"TraceFields({EVENT})" if is_generated else EVENT
+    cases = [
+        f"Kind({EVENT}) = K_{kind} -> ({_print('state', 'trace', list(each.state_probes.values()))} /\\ "
+        f"((ENABLED {copy.step(each.operator)}) => {_print('enabled', 0)}))"
+        for kind, each in {each.kind: each for each in explanations}.items()
+    ]
+    probed = f"TraceProbed == cursor = Len(Traces[trace]) => \\A e \\in {{{event}}} : CASE " + "\n[] ".join(cases)
+    return "\n".join([explanations[0].preamble, *copy.definitions, probed])
+
+
+def _dead_ends(printed: Sequence[str]) -> dict[int, list[_State]]:
+    """For the number of each trace, the states from which not even one of the event's steps could be taken."""
+    states: dict[int, list[_State]] = {}
+    own: list[_State] = []
+    passed: dict[int, str] = {}
+    for match in filter(None, map(_PRINTED.match, printed)):
+        tag, number, values = match[1], int(match[2]), match[3]
+        if tag == "state":
+            own, passed = states.setdefault(number, []), {}
+            own.append(_State(values))
+        elif tag == "enabled":
+            own.pop()
+        else:
+            passed = {point: known for point, known in passed.items() if point < number}  # TLC may have backtracked
+            if tag == "passed":
+                passed[number] = values
+            else:
+                score, *sides = _items(values) or [0]
+                own[-1].attempts.append(_Attempt(passed, number, sides, cast(int, score)))
+    return states
+
+
+def _explained(explanation: Explanation, copy: _Copy, states: Sequence[_State]) -> Evaluated:
+    points = copy.points
+
+    def nearness(attempt: _Attempt) -> tuple[bool, int, int]:
+        held = sum(points[number].role == "formula" for number in attempt.passed) + attempt.held_later
+        is_in_next = any(points[number].text == IN_NEXT for number in (*attempt.passed, attempt.failed))
+        return is_in_next, held, -max(1, len(_failed(explanation, points, attempt).differences))
+
+    ranked = [(nearness(attempt), attempt, state) for state in states for attempt in state.attempts]
+    if not ranked:
+        return Evaluated(
+            note="no conjunct of its action fails: see the initial state, and the rest of the trace module"
+        )
+    rank, best, state = max(reversed(ranked), key=lambda each: each[0])
+    equals = {points[each.failed].text: each for near, each, own in reversed(ranked) if near == rank and own is state}
+    equals.pop(points[best.failed].text)
+    failures = [best, *equals.values()][:ALTERNATIVES_MAX]
+    conjuncts = [*_passed(explanation, points, best), *(_failed(explanation, points, each) for each in failures)]
+    words = {word for each in failures for word in re.findall(r"\w+", points[each.failed].text)}
+    words = words.union(*(copy.source.definitions[name].words for name in copy.source.used_by(words)))
+    variables, enabled = explanation.state(dict(zip(explanation.state_probes, _items(state.values), strict=False)))
+    note = f"this is the nearest of {len(ranked):,} ways to take the step" if len(ranked) > 1 else ""
+    found = Evaluated(conjuncts, {name: text for name, text in variables.items() if name in words}, enabled, note)
+    return replace(found, reason=_OUTSIDE_NEXT, note=_NEXT_REMEDY) if rank[0] else found
+
+
+def _passed(explanation: Explanation, points: Sequence[_Point], attempt: _Attempt) -> Iterator[Conjunct]:
+    """The choices of an attempt, and the formulas that held in the operator in which it failed."""
+    for number, values in attempt.passed.items():
+        point = points[number]
+        of = _applied(explanation, points, attempt, point.scope)
+        if point.role == "choice":
+            yield Conjunct(f"{point.text}, nearest: {_named(explanation, point, values)}", True, of=of)
+        elif point.role == "formula" and point.scope == points[attempt.failed].scope:
+            yield Conjunct(point.text, True, of=of)
+
+
+def _failed(explanation: Explanation, points: Sequence[_Point], attempt: _Attempt) -> Conjunct:
+    point = points[attempt.failed]
+    text = f"{point.text}, which is empty" if point.role == "choice" else point.text
+    return explanation.false_conjunct(text, attempt.sides, _applied(explanation, points, attempt, point.scope))
+
+
+def _applied(explanation: Explanation, points: Sequence[_Point], attempt: _Attempt, call: int) -> str:
+    arguments = _named(explanation, points[call], attempt.passed.get(call, ""))
+    return f"{points[call].text}({arguments})" if arguments else points[call].text
+
+
+def _named(explanation: Explanation, point: _Point, values: str) -> str:
+    pairs = zip(point.names, _items(values), strict=False)
+    return ", ".join(f"{name} = {explanation.show(name, value)}" for name, value in pairs)
+
+
+def _items(printed: str) -> list[Value]:
+    value = parse(printed)
+    return [item for _, item in value.pairs] if isinstance(value, Function) else []

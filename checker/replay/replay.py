@@ -1,0 +1,402 @@
+"""Replays a run's traces through TLC: many traces per JVM, one JVM per core.
+
+A trace is accepted only if TLC printed that it reached the trace's end; all others are refused. The run counts as
+unchecked unless three more things hold: TLC ended normally, the number of distinct states matches the number of events,
+and in each TLC a canary, a real trace with one corrupted field, was refused at exactly that event. If the
+manifest allows branching, there may be more states than events. A violated invariant or property refuses its trace.
+
+A trace module must have the variables `trace` and `cursor`, and a constraint that prints <<"OK", trace>> at the end.
+"""
+
+import re
+import tempfile
+from array import array
+from bisect import bisect_left
+from collections.abc import Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import dataclass, field
+from pathlib import Path
+from types import TracebackType
+from typing import Final, Self
+
+from checker.errors import CannotCheck
+from checker.replay import canary
+from checker.replay.behaviours import Segment, segments_of
+from checker.replay.coverage import Coverage
+from checker.replay.driver import STEP, driver_of
+from checker.replay.trace_data import data_module
+from checker.scope import Release
+from checker.tla import tlc, tlc_config
+from checker.trace.causes import CauseFault, CauseRules
+from checker.trace.load import Traces
+from checker.trace.manifest import Manifest
+from checker.trace.pack import PackedTrace, Packer, Record
+
+BATCH_EVENTS_MAX: Final = 100_000
+"""Events in one TLC. More at once cost memory and save no time."""
+
+BATCH_EVENTS_MIN: Final = 2_000
+"""With fewer events, a second JVM costs more than it saves."""
+
+LOCATED_EVENTS_MAX: Final = 200_000
+"""How many events of refused traces are replayed again to find where each was refused."""
+
+HEAP_MB: Final = 1024
+HEAP_BYTES_AN_EVENT: Final = 8_000
+"""The most that TLC needs for an event while parsing: one very long trace needs more than HEAP_MB."""
+
+LOCATOR: Final = "Locate"
+
+_OK = re.compile(r'^<<"OK", (\d+)>>$')
+_AT = re.compile(r'^<<"AT", (\d+), (\d+)>>$')
+_VARIABLE = re.compile(r"^/\\ (\w+) = (\d+)$", re.MULTILINE)
+
+
+@dataclass(slots=True)
+class Batch:
+    """What one TLC replays: the events of each of its traces, and the numbers of the segments that they are."""
+
+    folder: Path
+    events: list["array[int]"]
+    segments: Sequence[int] = ()
+    canary_segment: int = 0
+    canary: PackedTrace | None = None
+    """The beginning of one of the traces, with its last event corrupted; None if there was no event to corrupt."""
+    is_stopped: bool = False
+
+
+@dataclass(slots=True)
+class Replayed:
+    """The result of all batches. `refused` maps a key's number to the position (from 0) of its first refused event.
+
+    The position is None if it was not looked for (LOCATED_EVENTS_MAX). `troubles` says why there is no verdict.
+    If TLC `is_stopped` by a violation, which is in `Replay.cause_faults`, its canary and its states do not count.
+    """
+
+    refused: dict[int, int | None] = field(default_factory=dict)
+    distinct: int = 0
+    expected: int = 0
+    canary: bool = True
+    is_stopped: bool = False
+    collision: str = ""
+    troubles: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    releases: set[Release] = field(default_factory=set)
+
+
+class Replay:
+    """Packs traces into batches and replays them in the background: `start`, do something else, `finish`."""
+
+    def __init__(
+        self, manifest: Manifest, traces: Traces, tool: tlc.Replayer, *, jvms: int, timeout_s: float | None = None
+    ) -> None:
+        self.packer = Packer(manifest, traces)
+        self.coverage = Coverage(manifest, traces)
+        self.cause_faults: dict[int, CauseFault] = {}
+        self._rules = CauseRules(manifest, traces)
+        self.manifest = manifest
+        self.traces = traces
+        self._tool = tool
+        self._jvms = jvms
+        self._timeout_s = timeout_s
+        self._behaviours: Sequence[array[int]] = ()
+        self._segments: list[Segment] = []
+        self._refused: dict[int, int | None] = {}  # like Replayed.refused, but for segments
+        self.driver = driver_of(manifest)
+        self._scratch = tempfile.TemporaryDirectory(prefix="checker-")
+        self.pool = ThreadPoolExecutor(jvms)
+        self._running: list[tuple[Batch, Future[tlc.Outcome]]] = []
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        if kind is not None:
+            for _, future in self._running:
+                future.cancel()
+            self._tool.stop()
+        self.pool.shutdown(cancel_futures=True)
+        self._scratch.cleanup()
+
+    def start(self, behaviours: Sequence["array[int]"]) -> None:
+        """Pack all traces, and start TLC on each batch as soon as it is packed."""
+        self._behaviours = behaviours
+        for key, behaviour in enumerate(behaviours):
+            if behaviour:
+                self._segments.extend(segments_of(self.traces, self.manifest, key, behaviour))
+        for numbers in _partition([len(segment.indices) for segment in self._segments], self._jvms):
+            batch = self._write(numbers)
+            self._running.append((batch, self.pool.submit(self._run, batch)))
+
+    def finish(self) -> Replayed:
+        """Wait for all TLCs, and judge their output."""
+        replayed = Replayed()
+        for batch, future in self._running:
+            self._judge(replayed, batch, future.result())
+        self._locate(replayed)
+        self._count_states(replayed)
+        for number, place in sorted(self._refused.items()):
+            segment = self._segments[number]
+            replayed.refused.setdefault(segment.key, None if place is None else segment.offset + place)
+        if any(segment.offset for segment in self._segments):
+            replayed.notes.append(f"replayed in {len(self._segments):,} segments, cut at snapshots")
+        for key, place in replayed.refused.items():
+            if place is not None:
+                rest = self._behaviours[key][place:]
+                self.coverage.remove(rest, self.packer.records(rest))
+        return replayed
+
+    def _count_states(self, replayed: Replayed) -> None:
+        replayed.expected = self._expected(replayed)
+        extra = replayed.distinct - replayed.expected
+        if extra > 0 and self.manifest.branching:
+            replayed.notes.append(f"{extra:,} states are steps within events, or alternatives that the trace left open")
+        elif extra and not replayed.troubles:
+            replayed.troubles.append(
+                f"TLC found {replayed.distinct:,} distinct states where {replayed.expected:,} must be: not every event "
+                "was replayed exactly once, so the trace module is wrong"
+                + ("; if events are meant to leave the spec a choice, set branching = true" if extra > 0 else "")
+            )
+
+    def _write(self, numbers: Sequence[int]) -> Batch:
+        packed = []
+        for segment in map(self._segments.__getitem__, numbers):
+            if segment.offset == 0:
+                records = self._check_and_count(segment.key)[: len(segment.indices)]
+                packed.append(self.packer.pack(segment.key, segment.indices, records))
+            else:
+                packed.append(self._pack(segment))
+        batch = self._folder(packed)
+        batch.segments = numbers
+        if found := canary.corrupted(self.packer, packed):
+            batch.canary_segment, batch.canary = numbers[found[0]], found[1]
+        self._write_data(batch.folder, packed if batch.canary is None else [*packed, batch.canary])
+        return batch
+
+    def _check_and_count(self, key: int) -> list[Record]:
+        """Apply the rules on causes to a whole behaviour, add it to the coverage, and return its decoded events."""
+        indices = self._behaviours[key]
+        records = self.packer.records(indices)
+        fault = self._rules.first_fault(indices, records)
+        if fault is not None:
+            self.cause_faults[key] = fault
+        self.coverage.add(indices, records)
+        return records
+
+    def _pack(self, segment: Segment, events: int | None = None) -> PackedTrace:
+        indices = segment.indices[:events]
+        packed = self.packer.pack(segment.key, indices, self.packer.records(indices))
+        if segment.offset:
+            packed.initial = 1
+        return packed
+
+    def _folder(self, packed: Sequence[PackedTrace]) -> Batch:
+        folder = Path(tempfile.mkdtemp(dir=self._scratch.name))
+        for suffix, text in (("tla", self.driver.module), ("cfg", self.driver.config)):
+            (folder / f"{self.manifest.trace_module}.{suffix}").write_text(text, encoding="utf-8")
+        return Batch(folder, [trace.indices for trace in packed])
+
+    def _write_data(self, folder: Path, packed: Sequence[PackedTrace]) -> None:
+        with (folder / "TraceData.tla").open("w", encoding="utf-8") as file:
+            file.writelines(data_module(self.packer, packed))
+
+    def _run(self, batch: Batch, module: str | None = None, timeout_s: float | None = None) -> tlc.Outcome:
+        return self._tool.replay(
+            batch.folder / f"{module or self.manifest.trace_module}.tla",
+            libraries=self.manifest.search_path,
+            heap_mb=max(HEAP_MB, HEAP_BYTES_AN_EVENT * sum(map(len, batch.events)) // 2**20),
+            timeout_s=timeout_s or self._timeout_s,
+        )
+
+    def _judge(self, replayed: Replayed, batch: Batch, outcome: tlc.Outcome) -> None:
+        reached = _reached(outcome)
+        replayed.releases.add(outcome.release)
+        if note := self._refuse_violation(batch, outcome):
+            batch.is_stopped = replayed.is_stopped = True
+            replayed.notes.append(note)
+            return
+        if outcome.error is not None or outcome.exit_code != 0:
+            replayed.canary = False
+            replayed.troubles.append(self._trouble(batch, outcome))
+            return
+        replayed.distinct += outcome.distinct
+        if outcome.collision is not None and _probability(outcome.collision) >= _probability(replayed.collision):
+            replayed.collision = outcome.collision
+        for number, segment in enumerate(batch.segments, start=1):
+            if number not in reached:
+                self._refused[segment] = None
+        if batch.canary is None:
+            replayed.canary = False
+            replayed.troubles.append(
+                "no trace has an event that the manifest's canaries could corrupt, so nothing shows that a wrong trace "
+                "would be refused; log one of the fields in `canary`, or add one that is logged"
+            )
+            return
+        if len(batch.events) + 1 in reached:
+            replayed.canary = False
+            replayed.troubles.append(
+                "the canary was accepted: a trace with a corrupted field that TLC must refuse; the trace module checks "
+                "too little for any verdict"
+            )
+
+    def _refuse_violation(self, batch: Batch, outcome: tlc.Outcome) -> str | None:
+        """If a real trace violated an invariant, refuse the event that led there, and return what is left unchecked."""
+        state = _last_state(outcome)
+        number, cursor = _position(state)
+        if outcome.violated is None or not 0 < number <= len(batch.segments):
+            return None
+        segment = self._segments[batch.segments[number - 1]]
+        is_within_event = f"{STEP} = " in state and f"{STEP} = <<0, 0>>" not in state
+        place = cursor - 1 if is_within_event else cursor - 2
+        properties = tlc_config.names(self.driver.config, "PROPERTY")
+        is_invariant = not properties or outcome.violated in tlc_config.names(self.driver.config, "INVARIANT")
+        name = outcome.violated if is_invariant else self.driver.violated_property(outcome.violated)
+        text = f"{name} does not hold {'after it' if place >= 0 else 'in the initial state'}"
+        fault = CauseFault(segment.offset + max(place, 0), "invariant" if is_invariant else "property", text)
+        if fault.position <= self.cause_faults.get(segment.key, fault).position:
+            self.cause_faults[segment.key] = fault
+        return "TLC stopped at the first violation of an invariant or a property, so there may be more"
+
+    def _trouble(self, batch: Batch, outcome: tlc.Outcome) -> str:
+        """Describe why TLC failed and, if it was evaluating an event, which one."""
+        reason = outcome.violated or outcome.error or f"exit code {outcome.exit_code}"
+        if self.manifest.spec is not None:
+            reason += self.driver.quote(reason)
+            if outcome.timed_out and self.manifest.spec.check_next:
+                reason += "; if Next has many choices, spec.check_next = false saves time"
+        number, cursor = _position(_last_state(outcome))
+        if 0 < number <= len(batch.events) and 0 < cursor <= len(batch.events[number - 1]):
+            index = batch.events[number - 1][cursor - 1]
+            reason = f"{self.traces.place(index)}: TLC cannot evaluate this event: {reason}"
+        elif number > len(batch.events):
+            reason = f"the canary's value breaks the spec; choose a field that is only compared: {reason}"
+        return f"TLC did not finish: {reason}"
+
+    def _locate(self, replayed: Replayed) -> None:
+        """Find where each refused trace was refused: replay it again, printing the cursor of every state."""
+        located: list[int] = []
+        events = 0
+        for segment in self._refused:
+            events += len(self._segments[segment].indices)
+            if events > LOCATED_EVENTS_MAX and located:
+                replayed.notes.append(
+                    f"{len(self._refused)} traces were refused; where, was looked for in the first {len(located)}"
+                )
+                break
+            located.append(segment)
+        if not located:
+            return
+        packed = [self._pack(self._segments[segment]) for segment in located]
+        outcome, batch = self.run_beside(packed, LOCATOR, 'At == PrintT(<<"AT", trace, cursor>>)', "CONSTRAINT At")
+        if outcome.error is not None:
+            replayed.troubles.append(self._trouble(batch, outcome))
+            return
+        last: dict[int, int] = {}
+        for line in outcome.printed:
+            if match := _AT.match(line):
+                number = int(match[1])
+                last[number] = max(last.get(number, 0), int(match[2]))
+        for number, (segment, trace) in enumerate(zip(located, packed, strict=True), start=1):
+            if number not in last:
+                name = self.traces.keys[trace.key]
+                raise CannotCheck(f"the trace of {name!r} has no initial state: the initial predicate is false")
+            if last[number] > len(trace.rows):
+                name = self.traces.keys[trace.key]
+                raise CannotCheck(f"TLC refused the trace of {name!r} once and accepted it once")
+            self._refused[segment] = last[number] - 1
+
+    def _expected(self, replayed: Replayed) -> int:
+        """How many distinct states there must be: one for each accepted event, and each trace's first."""
+        expected = 0
+        for batch in (batch for batch, _ in self._running if not batch.is_stopped):
+            for segment, events in zip(batch.segments, batch.events, strict=True):
+                place = self._refused.get(segment, len(events))
+                if place is None:
+                    return replayed.distinct  # not all were located, so there is no number to compare with
+                expected += place + 1
+            if batch.canary is not None:
+                corrupted = len(batch.canary.rows) - 1
+                place = self._refused.get(batch.canary_segment)
+                expected += min(corrupted, corrupted if place is None else place) + 1
+        return expected
+
+    def behaviour(self, key: int) -> "array[int]":
+        """The indices of one key's events, in the order in which they were replayed."""
+        return self._behaviours[key]
+
+    def packed(self, key: int, place: int) -> PackedTrace:
+        """Pack one key's trace again, from the start of a segment up to and including the event at `place`."""
+        after = bisect_left(self._segments, (key, max(place, 1)), key=lambda segment: (segment.key, segment.offset))
+        segment = self._segments[after - 1]
+        return self._pack(segment, place + 1 - segment.offset)
+
+    def first_segments(self, events_max: int) -> Iterator[PackedTrace]:
+        """Pack the segments again, up to this many events in all."""
+        for segment in self._segments:
+            if events_max <= 0:
+                return
+            yield self._pack(segment, events_max)
+            events_max -= len(segment.indices)
+
+    def try_traces(self, packed: Sequence[PackedTrace], timeout_s: float) -> dict[int, bool]:
+        """Whether TLC accepts each of these traces, by its place from 0.
+
+        If TLC stops at an error or a violation, there is only the trace that caused it, or none if that is not known.
+        """
+        outcome, _ = self.run_beside(packed, "TraceVariants", "", "", timeout_s)
+        if outcome.exit_code == 0 and outcome.finished:
+            reached = _reached(outcome)
+            return {place: place + 1 in reached for place in range(len(packed))}
+        number, _ = _position(_last_state(outcome))
+        return {number - 1: False} if number else {}
+
+    def run_beside(
+        self, packed: Sequence[PackedTrace], name: str, definitions: str, config: str, timeout_s: float | None = None
+    ) -> tuple[tlc.Outcome, Batch]:
+        """Run TLC on these traces with a module that extends the trace module by some definitions."""
+        batch = self._folder(packed)
+        self._write_data(batch.folder, packed)
+        text = f"---- MODULE {name} ----\nEXTENDS {self.manifest.trace_module}\n{definitions}\n====\n"
+        (batch.folder / f"{name}.tla").write_text(text, encoding="utf-8")
+        whole = f"{self.driver.config}\n{config}\n"
+        (batch.folder / f"{name}.cfg").write_text(whole, encoding="utf-8")
+        return self._run(batch, name, timeout_s), batch
+
+
+def _partition(lengths: Sequence[int], jvms: int) -> Iterator[list[int]]:
+    """Batches of keys with about the same number of events: longest first, each into the emptiest batch."""
+    total = sum(lengths)
+    count = max(min(jvms, total // BATCH_EVENTS_MIN), -(-total // BATCH_EVENTS_MAX), 1)
+    batches: list[list[int]] = [[] for _ in range(count)]
+    loads = [0] * count
+    by_length = sorted((key for key, length in enumerate(lengths) if length), key=lambda key: -lengths[key])
+    for key in by_length:
+        emptiest = loads.index(min(loads))
+        batches[emptiest].append(key)
+        loads[emptiest] += lengths[key]
+    return (keys for keys in batches if keys)
+
+
+def _reached(outcome: tlc.Outcome) -> set[int]:
+    """The numbers of the traces whose end TLC reached."""
+    return {int(match[1]) for line in outcome.printed if (match := _OK.match(line))}
+
+
+def _last_state(outcome: tlc.Outcome) -> str:
+    """The state in which TLC stopped. An initial state is only part of a message."""
+    return outcome.behaviour[-1] if outcome.behaviour else "\n".join(outcome.log)
+
+
+def _position(state: str) -> tuple[int, int]:
+    """The trace and the cursor of a state that TLC printed; 0 if it has none."""
+    found = dict(_VARIABLE.findall(state))
+    return int(found.get("trace", 0)), int(found.get("cursor", 0))
+
+
+def _probability(text: str) -> float:
+    try:
+        return float(text)
+    except ValueError:
+        return 0.0

@@ -1,0 +1,119 @@
+"""The models against correct systems, and against a judge that tries every order."""
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from random import Random
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from msgspec.structs import replace
+
+from checker.history import History, Operation, Verdict, find_model, judge
+from checker.history.models.registers import CasRegister
+from checker.history.sequential import SequentialModel
+from checker.tests.history.reference import (
+    LISTS,
+    SYSTEMS,
+    disturbed,
+    has_order,
+    has_snapshots,
+    simulate,
+    weak_database,
+)
+
+Oracle = Callable[[Sequence[Operation]], bool]
+EXACT = [name for name in SYSTEMS if "register" in name] + ["set", "queue", "append:strict-serializable"]
+ISOLATION: dict[str, Oracle] = {
+    "append:serializable": partial(has_order, LISTS, state={}, real_time=False),
+    "append:snapshot-isolation": has_snapshots,
+}
+BATCH = 10  # histories for each example: they cost less than Hypothesis takes to draw one
+randoms = st.integers(0, 499).map(Random)
+
+
+def judged(name: str, operations: Sequence[Operation]) -> Verdict:
+    verdict = judge(find_model(name.split()[0]), History(operations))
+    assert not any("raised" in reason for reason in verdict.reasons), verdict.reasons
+    return verdict
+
+
+def has_unordered_appends(history: Sequence[Operation]) -> bool:
+    """Whether two transactions appended values to one list that were never read. No graph knows their order."""
+    read = {value for each in history for kind, _, seen in each.result or () if kind == "read" for value in seen}
+    unread = {(key, each.id) for each in history for _, key, value in each.argument if value not in {None, *read}}
+    return len(dict(unread)) < len(unread)
+
+
+def agrees(name: str, history: Sequence[Operation], is_explained: Oracle) -> None:
+    """The verdict is the oracle's, and a witness stays unexplained if all other outcomes are unknown."""
+    verdict = judged(name, history)
+    if verdict.status != "refused" and "snapshot" in name and has_unordered_appends(history):
+        return
+    assert (verdict.status != "refused") == is_explained(history), (verdict, history)
+    for anomaly in verdict.anomalies if name != "queue" else ():  # a queue's witness relies on what nobody received
+        forgotten = [
+            each if each in anomaly.witness or each.outcome == "refused" else replace(each, outcome="unknown")
+            for each in history
+        ]
+        assert not is_explained(forgotten), (anomaly, history)
+
+
+@pytest.mark.parametrize("name", SYSTEMS)
+@settings(max_examples=50)
+@given(randoms, st.integers(1, 5), st.sampled_from([0, 0.1, 0.3]))
+def test_a_correct_system_is_never_accused(name: str, random: Random, clients: int, unknown: float) -> None:
+    assert judged(name, simulate(SYSTEMS[name], random, 60, clients=clients, unknown=unknown)).anomalies == []
+
+
+@pytest.mark.parametrize("name", EXACT)
+@settings(max_examples=100)
+@given(randoms)
+def test_a_history_is_refused_exactly_if_no_order_explains_it(name: str, random: Random) -> None:
+    system = SYSTEMS[name]
+    for _ in range(BATCH):
+        agrees(name, disturbed(system, random), partial(has_order, system, state=system.initial))
+
+
+@pytest.mark.parametrize("name", ISOLATION)
+@settings(max_examples=50)
+@given(randoms)
+def test_transactions_are_refused_exactly_if_their_isolation_level_cannot_explain_them(
+    name: str, random: Random
+) -> None:
+    for _ in range(BATCH):
+        system = random.choice([LISTS, weak_database(random, snapshots=True), weak_database(random, snapshots=False)])
+        agrees(name, simulate(system, random, 5, stale=random.choice([0, 0.3])), ISOLATION[name])
+
+
+@settings(max_examples=100)
+@given(randoms)
+def test_chains_of_cas_and_the_general_search_agree_on_longer_histories(random: Random) -> None:
+    history = sorted(simulate(SYSTEMS["cas-register"], random, 60, stale=0.06), key=lambda each: each.invoke_us)
+    assert any(CasRegister().check(history)) == any(SequentialModel.check(CasRegister(), history))
+
+
+@pytest.mark.parametrize(
+    ("snapshots", "kept", "broken"),
+    [(True, "snapshot-isolation", "serializable"), (False, "read-committed", "snapshot-isolation")],
+)
+def test_a_database_passes_its_own_isolation_level_and_fails_the_next(snapshots: bool, kept: str, broken: str) -> None:
+    history = simulate(weak_database(Random(1), snapshots=snapshots), Random(2), 1500)
+    assert [judged(f"append:{level}", history).status for level in (kept, broken)] == ["accepted", "refused"]
+
+
+@pytest.mark.parametrize("name", SYSTEMS)
+def test_only_a_history_with_evidence_is_accepted(name: str) -> None:
+    history = simulate(SYSTEMS[name], Random(1), 100)
+    unknown = [replace(each, outcome="unknown") for each in history]
+    refused = [replace(each, outcome="refused") for each in history]
+    unread = [each for each in history if each.function in ("write", "add", "enqueue", "open", "transfer")]
+    assert judged(name, history).status == "accepted"
+    assert {judged(name, each).status for each in ([], unknown, refused, unread)} == {"undecided"}
+
+
+@pytest.mark.parametrize("name", [name for name in SYSTEMS if name != "bank"])  # a bank may be stale
+def test_a_system_that_forgets_is_refused_with_a_small_witness(name: str) -> None:
+    verdict = judged(name, simulate(SYSTEMS[name], Random(1), 400, clients=2, unknown=0, stale=0.1))
+    assert verdict.status == "refused"
+    assert len(verdict.anomalies[0].witness) <= 6

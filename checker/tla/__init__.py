@@ -1,0 +1,1 @@
+"""Reads TLA+ modules and values, and runs TLC."""

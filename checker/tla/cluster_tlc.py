@@ -1,0 +1,53 @@
+"""Runs TLC on the machines of a Dask cluster: the generated modules are sent as text, and TLC's outcome comes back.
+
+Each worker has its own TLC and Java: its $TLA2TOOLS_JAR, or what pip installed there with the checker.
+"""
+
+import tempfile
+from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+from checker.dask_cluster import Call, DaskCluster
+from checker.tla import tlc
+from checker.tla.libraries import module_texts
+
+SENT: Final = (".tla", ".cfg")
+Texts = Mapping[str, str]
+"""The text of each file, by name."""
+
+
+class ClusterTlc:
+    """A tlc.Replayer whose TLCs run on a cluster."""
+
+    def __init__(self, cluster: DaskCluster) -> None:
+        self._cluster = cluster
+
+    def replay(self, module: Path, libraries: Sequence[Path], heap_mb: int, timeout_s: float | None) -> tlc.Outcome:
+        """Like Tool.replay. Also raises CannotCheck if the cluster fails."""
+        modules = {f"{name}.tla": text for name, text in module_texts(libraries).items()}
+        arguments = (module.name, _texts(module.parent), modules, heap_mb, timeout_s)
+        return self._cluster.call(Call(f"a partition of the trace ({module.stem})", replay_texts, arguments))
+
+    def stop(self) -> None:
+        self._cluster.stop()
+
+
+def replay_texts(name: str, beside: Texts, libraries: Texts, heap_mb: int, timeout_s: float | None) -> tlc.Outcome:
+    """On a worker: write the modules, and replay the named one with the local TLC."""
+    tool = tlc.locate()
+    with tempfile.TemporaryDirectory(prefix="checker-") as scratch:
+        folders = Path(scratch) / "beside", Path(scratch) / "libraries"
+        for folder, texts in zip(folders, (beside, libraries), strict=True):
+            _write(folder, texts.items())
+        return tool.replay(folders[0] / name, folders[1:], heap_mb, timeout_s)
+
+
+def _texts(folder: Path) -> Texts:
+    return {file.name: file.read_text(encoding="utf-8") for file in folder.iterdir() if file.suffix in SENT}
+
+
+def _write(folder: Path, texts: Iterable[tuple[str, str]]) -> None:
+    folder.mkdir()
+    for name, text in texts:
+        (folder / name).write_text(text, encoding="utf-8")

@@ -1,0 +1,126 @@
+"""JSON values as TLA+ literals, for the domains of type `value`, and TLC's values as JSON.
+
+Arrays are sequences and objects are records. What JSON lacks is written as in Apalache's Informal Trace Format
+(ADR-015): {"#set": [1, 2]} and {"#map": [[key, value], ...]}.
+"""
+
+import re
+from collections.abc import Collection
+from functools import partial
+from typing import Final
+
+from msgspec import UNSET
+
+from checker.tla.tla_value import Function, Set, Text, Value
+
+NULL: Final = "TraceNull"
+"""JSON's null is a model value, because TLC can compare nothing else with values of every type."""
+
+ABSENT: Final = "TraceAbsent"
+"""The model value of an optional field that an event does not have; UNSET in Python."""
+
+INTEGER_MAX: Final = 2**31 - 1
+"""TLC's integers have 32 bits."""
+
+CORRUPTION: Final = 1_000
+"""How far a canary moves an integer. Its neighbour might be another choice that the spec allows."""
+
+_ESCAPES: Final = {"\\": "\\\\", '"': '\\"', "\n": "\\n", "\t": "\\t", "\r": "\\r"}
+_UNESCAPED: Final = {escape: character for character, escape in _ESCAPES.items()}
+
+
+def model_constants(model_values: Collection[str]) -> dict[str, str]:
+    """The constants that a generated module declares, each with its model value."""
+    return {NULL: NULL, ABSENT: ABSENT} | {_constant(name): name for name in model_values}
+
+
+def with_model_values(formula: str, model_values: Collection[str]) -> str:
+    """The formula with constants instead of the strings that stand for model values."""
+    return re.sub(r'"((?:[^"\\\n]|\\.)*)"', lambda s: _constant(s[1]) if s[1] in model_values else s[0], formula)
+
+
+def literal(value: object, *, sets: bool = False, model_values: Collection[str] = ()) -> str:
+    """The TLA+ for a JSON value; with `sets`, its arrays are sets. Raises ValueError if TLC has no such value."""
+    if value is UNSET:
+        return ABSENT
+    inner = partial(literal, sets=sets, model_values=model_values)
+    match value:
+        case None:
+            return NULL
+        case bool():
+            return str(value).upper()
+        case int() if abs(value) <= INTEGER_MAX:
+            return str(value)
+        case str() if value in model_values:
+            return _constant(value)
+        case str():
+            return '"' + "".join(map(_escaped, value)) + '"'
+        case {"#set": list(members)}:
+            return "{" + ", ".join(inner(member) for member in members) + "}"
+        case {"#map": list(pairs)} if all(isinstance(pair, list) and len(pair) == 2 for pair in pairs):
+            mapped = [f"{inner(key)} :> {inner(item)}" for key, item in pairs]
+            return f"({' @@ '.join(mapped)})" if mapped else "<<>>"
+        case list() if sets:
+            return inner({"#set": value})
+        case list() | tuple():
+            return f"<<{', '.join(map(inner, value))}>>"
+        case dict() if value and all(_is_field_name(key) and key not in model_values for key in value):
+            return f"[{', '.join(f'{key} |-> {inner(item)}' for key, item in value.items())}]"
+        case dict():
+            return inner({"#map": [list(pair) for pair in value.items()]})
+    raise ValueError(f"TLC has only integers of 32 bits, and not {value!r}; a domain of type rank takes larger ones")
+
+
+def corrupted(value: object) -> object:
+    """A different value that TLC can compare with this one."""
+    match value:
+        case bool():
+            return not value
+        case int():
+            return value + CORRUPTION if value + CORRUPTION <= INTEGER_MAX else value - CORRUPTION
+        case str():
+            return value + "?"
+        case {"#set": list(members)}:
+            return {"#set": [*members, None]}
+        case {"#map": [[key, item], *rest]}:
+            return {"#map": [[key, corrupted(item)], *rest]}
+        case [first, *rest]:
+            return [corrupted(first), *rest]
+        case dict() if value and "#map" not in value:
+            key = next(iter(value))
+            return {**value, key: corrupted(value[key])}
+        case _:
+            return [None]
+
+
+def as_json(value: Value) -> object:
+    """The JSON whose `literal` is this value. Model values other than NULL become strings."""
+    match value:
+        case Text(text):
+            return None if text == NULL else re.sub(r"\\.", lambda escape: _UNESCAPED.get(escape[0], escape[0]), text)
+        case Set(members):
+            return {"#set": [as_json(member) for member in members]}
+        case Function(pairs):
+            keys, items = [as_json(key) for key, _ in pairs], [as_json(item) for _, item in pairs]
+            if keys == list(range(1, len(pairs) + 1)):
+                return items
+            if all(isinstance(key, str) for key in keys):
+                return dict(zip(keys, items, strict=True))
+            return {"#map": [list(pair) for pair in zip(keys, items, strict=True)]}
+        case _:
+            return value
+
+
+def _constant(model_value: str) -> str:
+    return f"{model_value}__"  # as long as the string with its quotes, so bulleted lists stay aligned
+
+
+def _is_field_name(key: str) -> bool:
+    return key.isascii() and key.isidentifier() and key[0].islower()  # reserved words begin with a capital
+
+
+def _escaped(character: str) -> str:
+    """TLC reads only ASCII, and no backquote. Any other character becomes a form feed and its code point."""
+    if character in _ESCAPES:
+        return _ESCAPES[character]
+    return character if " " <= character <= "~" and character != "`" else f"\\f{ord(character):x};"

@@ -1,0 +1,172 @@
+"""Splits a temporal formula into its conjuncts, as TLC does with a SPECIFICATION or a PROPERTY.
+
+A finite trace can refute a state predicate, `[]P` and `[][A]_v` ("Specifying Systems", 14.3). Universal quantifiers
+are moved into these forms. A conjunct that is none of them, nor plainly fairness or liveness, is unrecognised: nothing
+may be claimed about it.
+"""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Final, Literal
+
+from checker.tla.tla_formula import AND, Exists, If, Junction, body_of, connectives, outermost, universal
+from checker.tla.tla_source import NAME, Source, call, renamed
+
+_STRING_OR_TUPLE: Final = re.compile(r'"(?:[^"\\]|\\.)*"|<<|>>')
+# `[]` also separates the arms of a CASE, but there it follows an operand.
+_TEMPORAL: Final = re.compile(
+    r"<>|~>|-\+->|\b[WS]F_|\\EE|\\AA|(?:^|[(~:,=>]|/\\|\\/|\\l?(?:and|or|not)|\b(?:IN|THEN|ELSE))\s*\[\]"
+)
+_QUALIFIED: Final = re.compile(r"\w+(?:!\w+)*")
+_BOX_ACTION: Final = re.compile(r"(\s*\[\]\s*\[)(.*)\]_\s*(?:[\w!]+|<<.*>>|\(.*\))\s*", re.DOTALL)
+
+Kind = Literal["initial", "invariant", "action", "fairness", "liveness", "unrecognised"]
+
+
+@dataclass(frozen=True, slots=True)
+class Part:
+    """A conjunct. `text` keeps its columns. If it `is_rewritten`, TLC would not find this form in the original."""
+
+    kind: Kind
+    text: str
+    is_rewritten: bool = False
+
+    @property
+    def is_safety(self) -> bool:
+        """Can TLC check its text step by step?"""
+        return self.kind in ("initial", "invariant", "action")
+
+
+@dataclass(frozen=True, slots=True)
+class Specification:
+    """The conjuncts of the initial predicate, the next-state relation, and all `other` conjuncts except fairness."""
+
+    init: Sequence[str]
+    next: str | None
+    other: Sequence[Part]
+
+
+def parts(source: Source, formula: str) -> list[Part]:
+    """The conjuncts of a formula, through all definitions and instances that are temporal."""
+    return list(_parts(source, formula, frozenset(), frozenset()))
+
+
+def is_safety(source: Source, formula: str) -> bool:
+    """Does TLC check this property, as it is written, without its algorithm for liveness?"""
+    return all(part.is_safety and not part.is_rewritten for part in parts(source, formula))
+
+
+def split(source: Source, formula: str) -> Specification | None:
+    """Take `Init /\\ [][Next]_v /\\ ...` apart. Of several actions, Next is the one of that name, or else the first."""
+    found = parts(source, formula)
+    initial = [part.text for part in found if part.kind == "initial"]
+    boxes = {part: box for part in found if part.kind == "action" and (box := _BOX_ACTION.fullmatch(part.text))}
+    if not initial or not boxes:
+        return None
+    step = min(boxes, key=lambda part: (boxes[part][2].strip() != "Next", part.is_rewritten))
+    other = [part for part in found if part != step and part.kind not in ("initial", "fairness")]
+    return Specification(initial, re.sub(r"\S", " ", boxes[step][1]) + boxes[step][2], other)
+
+
+def specification(source: Source, formula: str = "Spec") -> Specification:
+    """Like `split`, but if the formula has no such form, with the definitions Init and Next, as far as they exist."""
+    if found := split(source, formula):
+        return found
+    plain = {name for name, definition in source.definitions.items() if not definition.parameters}
+    other = [Part("unrecognised", formula)] if formula in source.definitions else []
+    return Specification(["Init"] if "Init" in plain else [], "Next" if "Next" in plain else None, other)
+
+
+def _parts(source: Source, formula: str, bound: frozenset[str], inside: frozenset[str]) -> Iterator[Part]:
+    """`bound` are the names that quantifiers around the formula bind, and `inside` the definitions being expanded."""
+    text = formula.strip()
+    prefix, _, rest = text.partition("!")
+    operator, arguments = call(text) or (text, [])
+    if _QUALIFIED.fullmatch(text) and prefix not in (*source.definitions, *source.variables, "TRUE", "FALSE"):
+        yield Part("unrecognised", formula)
+    elif not _is_temporal(source, formula):
+        yield Part("initial", formula)
+    elif operator not in inside and (body := _expanded(source, operator, arguments, bound)):
+        for part in _parts(source, body, bound, inside | {operator}):
+            yield replace(part, is_rewritten=part.is_rewritten or bool(arguments))
+    elif _QUALIFIED.fullmatch(text) and (instance := source.instance(prefix)):
+        inner, substitutions = instance
+        names = {name: f"{prefix}!{name}" for name in inner.definitions} | substitutions
+        found = _parts(inner, rest, bound.difference(names), frozenset())
+        yield from (replace(part, text=renamed(part.text, names)) for part in found)
+    elif isinstance(junction := outermost(formula), Junction) and junction.operator == AND:
+        for conjunct in junction.parts:
+            yield from _parts(source, conjunct, bound, inside)
+    elif quantified := universal(formula):
+        sets, body = quantified
+        yield from (_for_all(source, sets, part) for part in _parts(source, body, bound.union(sets), inside))
+    else:
+        yield Part(_kind(source, formula, inside), formula)
+
+
+def _expanded(source: Source, operator: str, arguments: Sequence[str], bound: frozenset[str]) -> str | None:
+    """The body of a definition with these arguments, or None unless it is enough to replace names in its text."""
+    definition = source.definitions.get(operator)
+    if definition is None or len(definition.parameters) != len(arguments) or "\n" in "".join(arguments):
+        return None
+    body = body_of(definition)
+    names = {name: f"{name}_{operator}" for name in bound}  # the body may bind the same names
+    for name, argument in zip(definition.parameters, arguments, strict=True):
+        names[name] = argument if argument.isidentifier() else f"({argument})"
+    record_fields = re.findall(r"[\[,]\s*(\w+)\s*:", body)
+    return renamed(body, names) if all(name.isidentifier() and name not in record_fields for name in names) else None
+
+
+def _for_all(source: Source, sets: Mapping[str, str], part: Part) -> Part:
+    """The part under a universal quantifier, which commutes with `[]` only if its sets are constant."""
+    head = "".join(f"\\A {name} \\in\n{members}\n:\n" for name, members in sets.items())
+    if part.kind not in ("invariant", "action"):
+        return Part(part.kind, head + part.text, is_rewritten=True)
+    if not _is_constant(source, " ".join(sets.values())):
+        return Part("unrecognised", head + part.text)
+    operand = head + part.text.replace("[]", "  ", 1)
+    text = f"[](\n{operand}\n)" if part.kind == "invariant" else f"[][\n{operand}\n]_<<{', '.join(source.variables)}>>"
+    return Part(part.kind, text, is_rewritten=True)
+
+
+def _kind(source: Source, formula: str, inside: frozenset[str]) -> Kind:
+    """The kind of a temporal formula that is not a conjunction."""
+    text, infix = formula.strip(), connectives(formula)
+    match outermost(formula):
+        case If(_, operand, None) | Exists(_, operand):
+            pass
+        case None if "~>" in infix or (text.startswith("<>") and not infix):
+            return "liveness"
+        case None if text.startswith(("WF_", "SF_")) and not infix:
+            return "fairness"
+        case None if text.startswith("[]") and not infix:
+            operand = formula.replace("[]", "  ", 1)
+            if not _is_temporal(source, operand):
+                return "action" if _BOX_ACTION.fullmatch(text) else "invariant"
+        case _:
+            return "unrecognised"
+    kinds = {part.kind for part in _parts(source, operand, frozenset(), inside)}
+    return "liveness" if kinds <= {"fairness", "liveness"} else "unrecognised"
+
+
+def _is_constant(source: Source, expression: str) -> bool:
+    """False if in doubt, as for a member of an instance."""
+    used = source.used_by(NAME.findall(expression))
+    text = " ".join([expression, *(source.definitions[name].body for name in used)])
+    return {*source.variables, "INSTANCE"}.isdisjoint(NAME.findall(text))
+
+
+def _is_temporal(source: Source, formula: str) -> bool:
+    waiting, seen = [formula], set[str]()
+    while waiting:
+        text = waiting.pop()
+        used = (source.definitions.keys() & NAME.findall(text)) - seen
+        waiting += (source.definitions[name].body for name in used)
+        seen |= used
+        if _TEMPORAL.search(_STRING_OR_TUPLE.sub("0", text)):
+            return True
+        for prefix, name in re.findall(r"(\w+)(?:\([^()]*\))?!(\w[\w!]*)", text):
+            if (instance := source.instance(prefix)) and _is_temporal(instance[0], name):
+                return True
+    return False

@@ -1,0 +1,43 @@
+"""Reads TLC's configuration files ("Specifying Systems", 14.7.1)."""
+
+import re
+from collections.abc import Iterator
+from itertools import zip_longest
+from typing import Final
+
+from checker.errors import CannotCheck
+from checker.tla.tla_source import without_comments
+
+_KEYWORD: Final = re.compile(
+    r'"(?:[^"\\]|\\.)*"'
+    r"|\b(SPECIFICATION|INIT|NEXT|CONSTANTS?|INVARIANTS?|PROPERTY|PROPERTIES|(?:ACTION_)?CONSTRAINTS?|SYMMETRY|VIEW"
+    r"|CHECK_DEADLOCK|ALIAS|POSTCONDITIONS?)\b"
+)
+_SINGULAR: Final = {"PROPERTIES": "PROPERTY", "ALIAS": "ALIAS"}
+
+
+def sections(config: str) -> Iterator[tuple[str, str]]:
+    """The sections as (keyword in the singular, what follows it), without comments."""
+    text = without_comments(config)
+    starts = [match for match in _KEYWORD.finditer(text) if match[1]]
+    for start, following in zip_longest(starts, starts[1:]):
+        body = text[start.end() : following.start() if following else None]
+        yield _SINGULAR.get(start[1], start[1].removesuffix("S")), body.rstrip()
+
+
+def names(config: str, keyword: str) -> tuple[str, ...]:
+    """The names in all sections with this keyword, which is in the singular."""
+    return tuple(name for own, body in sections(config) if own == keyword for name in re.findall(r"[\w!]+", body))
+
+
+def without(config: str, *keywords: str) -> str:
+    """The configuration without these sections."""
+    return "".join(f"{keyword}{body}\n" for keyword, body in sections(config) if keyword not in keywords)
+
+
+def check_deadlock(config: str) -> bool | None:
+    """The value of CHECK_DEADLOCK, or None if there is none. Raises CannotCheck if it is not a Boolean."""
+    given = " ".join(names(config, "CHECK_DEADLOCK"))
+    if given not in ("", "TRUE", "FALSE"):
+        raise CannotCheck(f"CHECK_DEADLOCK is {given!r}; write TRUE or FALSE, once")
+    return given == "TRUE" if given else None

@@ -1,0 +1,120 @@
+"""Finds out which version of TLC a jar is, and which known defects it has that can falsify a verdict.
+
+Defects of evaluation are found by running TLC on an example of each. If there is one, TLC runs again with the class
+from checker/tla/tlc_patch.py, and a defect counts as neutralised only if its example is then right. A race cannot be
+provoked reliably, so its fix is looked for in the jar. The result is cached by the jar's digest.
+"""
+
+import atexit
+import os
+import re
+import shutil
+import tempfile
+import zipfile
+from collections.abc import Callable
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+import msgspec
+import xxhash
+
+from checker.errors import CannotCheck
+from checker.scope import Defect, Release
+from checker.tla.tlc_patch import LAZY_FUNCTION, with_forced_evaluation
+
+LIVENESS_RACE: Final = Defect(
+    971, "several workers can miss a violation of liveness", "use TLA+ tools 1.7.4 or later", "one worker for liveness"
+)
+FORCED_EVALUATION: Final = "forced evaluation"
+_OF_EVALUATION: Final = (
+    Defect(1145, "an EXCEPT on a lazy function is lost in a sequence", "use a TLC built in March 2025 or later"),
+    Defect(1302, "an EXCEPT on a lazy function corrupts its copies", "use a TLC built in March 2026 or later"),
+)
+_EXAMPLES: Final = r"""---- MODULE Defects ----
+EXTENDS Integers, Sequences, TLC
+ASSUME PrintT(<<1145, Tail([[i \in 1..2 |-> 0] EXCEPT ![2] = 7])[1] = 7>>)
+ASSUME \E f \in {[[s \in SUBSET {1} |-> <<>>] EXCEPT ![{}] = ({} :> <<>>)]} :
+       \E g \in {[f EXCEPT ![{1}] = <<7>>]} :
+           PrintT(<<1302, DOMAIN TLCEval(f) = DOMAIN TLCEval(g)>>)
+====
+"""
+_CACHE_FORMAT: Final = 1  # raise it when the examples or the patch change
+_RELEASE, _PATCH = "release.json", "forced-evaluation.jar"
+
+RunTlc = Callable[[Path, Path | None], str]
+"""Runs the jar on a module, with a patch before it on the class path if one is given, and returns all its output."""
+
+
+def examine(jar: Path, cache_dir: Path, run: RunTlc) -> tuple[Release, Path | None]:
+    """The release of a jar, and the patch to put before it, if any. Raises CannotCheck if TLC does not start."""
+    name = f"tlc-{_CACHE_FORMAT}-{xxhash.xxh3_128_hexdigest(jar.read_bytes())}"
+    try:
+        return _cached(jar, cache_dir / name, run)
+    except OSError:  # a read-only installation
+        return _cached(jar, _process_cache() / name, run)
+
+
+def user_cache() -> Path:
+    """The cache for jars whose own folder is not ours to write in."""
+    try:
+        return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache").resolve() / "amberio"
+    except RuntimeError:  # a user without a home directory
+        return _process_cache()
+
+
+@cache
+def _process_cache() -> Path:
+    folder = tempfile.mkdtemp(prefix="tlc-")
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    return Path(folder)
+
+
+def _cached(jar: Path, folder: Path, run: RunTlc) -> tuple[Release, Path | None]:
+    with suppress(FileNotFoundError, msgspec.DecodeError, zipfile.BadZipFile):
+        return _read(folder)
+    folder.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=folder) as name:  # another process may do the same meanwhile
+        scratch = Path(name)
+        (scratch / _RELEASE).write_bytes(msgspec.json.encode(_probe(jar, scratch, run)))
+        for file in (_PATCH, _RELEASE):
+            (scratch / file).replace(folder / file)
+    return _read(folder)
+
+
+def _read(folder: Path) -> tuple[Release, Path | None]:
+    release = msgspec.json.decode((folder / _RELEASE).read_bytes(), type=Release)
+    if not any(defect.neutralised_by == FORCED_EVALUATION for defect in release.defects):
+        return release, None
+    zipfile.ZipFile(folder / _PATCH).close()  # Java would silently ignore a missing or damaged jar
+    return release, folder / _PATCH
+
+
+def _probe(jar: Path, scratch: Path, run: RunTlc) -> Release:
+    module, patch = scratch / "Defects.tla", scratch / _PATCH
+    module.write_text(_EXAMPLES, encoding="utf-8")
+    module.with_suffix(".cfg").touch()
+    with zipfile.ZipFile(patch, "w") as archive:
+        archive.writestr(f"{LAZY_FUNCTION}.class", with_forced_evaluation(_class_file(jar, LAZY_FUNCTION)))
+    output = run(module, None)
+    version = re.search(r"TLC2 Version (.+)", output)
+    if version is None:
+        raise CannotCheck(f"{jar}: TLC does not start ({output[-300:]}); name another tla2tools.jar")
+    found = _shown(output)
+    left = _shown(run(module, patch)) if found else []
+    defects = [d if d in left else msgspec.structs.replace(d, neutralised_by=FORCED_EVALUATION) for d in found]
+    # The fix of the race added a field of this name; the two bytes are its length.
+    if b"\x00\x04DONE" not in _class_file(jar, "tlc2/tool/liveness/TableauNodePtrTable"):
+        defects.append(LIVENESS_RACE)
+    return Release(version[1].replace(" of Day Month 20??", ""), tuple(defects))
+
+
+def _shown(output: str) -> list[Defect]:
+    return [defect for defect in _OF_EVALUATION if f"<<{defect.issue}, TRUE>>" not in output]
+
+
+def _class_file(jar: Path, name: str) -> bytes:
+    with zipfile.ZipFile(jar) as archive, suppress(KeyError):
+        return archive.read(f"{name}.class")
+    return b""

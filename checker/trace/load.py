@@ -1,0 +1,481 @@
+"""Loads the traces of a run: for each event its node, kind, key and causes.
+
+A run may have a million events, so only what ordering needs is kept, in arrays; a line itself stays in its
+memory-mapped file and is decoded on demand. Anything wrong with a file is an error that names the file and the line:
+there is no verdict on half a trace. The one exception is a truncated last line in a file without a clean end, as a
+killed process leaves it: it is skipped, and noted.
+
+An event is identified by its index: file by file, line by line.
+"""
+
+import mmap
+import re
+from array import array
+from bisect import bisect_right
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Final, Protocol, cast
+
+import msgspec
+
+from checker.errors import CannotCheck
+from checker.trace.manifest import Manifest
+from checker.trace.mapping import Field, extract
+
+NO_KEY: Final = -1
+EVERY_KEY: Final = -2
+ONLY_KEY: Final = "all events"
+"""The key of the one behaviour that there is without split_by."""
+CHUNK_BYTES: Final = 1 << 20
+COMMON_FIELDS: Final = frozenset(("node", "incarnation", "seq", "time_ms", "event", "cause"))
+_FILE_NAME = re.compile(r"^(?P<node>.+)\.(?P<incarnation>[0-9]+)\.ndjson$")
+
+
+@dataclass(frozen=True, slots=True)
+class Event:
+    """One line of a trace. `fields` has what is specific to its kind; `key` is the value of the split_by field."""
+
+    node: str
+    incarnation: int
+    seq: int
+    kind: str
+    key: str
+    cause: tuple[str, ...]
+    fields: Mapping[str, object]
+    time_ms: int
+    file: str
+    line: int
+    id: str
+
+
+@dataclass(slots=True)
+class TraceFile:
+    """The file of one incarnation: its lines are the events `first` to `first + count - 1`, seq 1 to `count`."""
+
+    path: Path
+    node: str
+    incarnation: int
+    first: int
+    count: int = 0
+    offsets: "array[int]" = field(default_factory=lambda: array("q"))
+    content: mmap.mmap | None = None
+    has_stop: bool = False
+
+    def line(self, seq: int) -> bytes:
+        assert self.content is not None
+        return self.content[self.offsets[seq - 1] : self.offsets[seq] - 1]
+
+
+class _Head(Protocol):
+    """The fields of a line that ordering needs."""
+
+    node: str
+    incarnation: int
+    seq: int
+    event: str
+    cause: list[str]
+    key: str | None
+    number: int
+    numbered_by: int
+
+
+class Traces:
+    """All events of a run, as parallel arrays by event index. `keys` are the values of the split_by field.
+
+    `everywhere` has the kinds of events that have no key because they belong to every key, `with_params` those
+    that name a constant of their trace, and `mapped` those whose lines do not simply have their fields. `node_names`
+    are the `nodes` as logged, which may be integers.
+    """
+
+    def __init__(self, manifest: Manifest, nodes: Sequence[str]) -> None:
+        self.files: list[TraceFile] = []
+        self.nodes = tuple(nodes)
+        self.node_names: tuple[str | int, ...] = self.nodes
+        self.kinds = (*(["an ignored record"] if manifest.log else sorted(manifest.ignored)), *manifest.kinds)
+        self.mapped = {
+            name: kind.sources
+            for name, kind in manifest.kinds.items()
+            if manifest.log or any(source != Field(source.domain) for source in kind.sources.values())
+        }
+        self.everywhere = {name: kind.everywhere for name, kind in manifest.kinds.items() if kind.everywhere}
+        self.with_params = {name for name, kind in manifest.kinds.items() if manifest.params.keys() & kind.fields}
+        self.with_params |= {name for name, everywhere in self.everywhere.items() if everywhere.replaces_params}
+        self.keys: list[str] = []
+        self.notes: list[str] = []
+        self.source = array("H")  # the number of its file
+        self.kind = array("B")
+        self.key = array("l")
+        self.cause_first = array("l", (0,))
+        self.causes = array("l")
+
+    def __len__(self) -> int:
+        return len(self.kind)
+
+    def file_of(self, index: int) -> TraceFile:
+        return self.files[self.source[index]]
+
+    def id(self, index: int) -> str:
+        file = self.file_of(index)
+        return f"{file.node}.{file.incarnation}.{index - file.first + 1}"
+
+    def place(self, index: int) -> str:
+        """The file and line of an event, for messages."""
+        file = self.file_of(index)
+        return f"{file.path}:{index - file.first + 1}"
+
+    def causes_of(self, index: int) -> Sequence[int]:
+        return self.causes[self.cause_first[index] : self.cause_first[index + 1]]
+
+    def line(self, index: int) -> bytes:
+        file = self.files[self.source[index]]
+        return file.line(index - file.first + 1)
+
+    def node(self, index: int) -> str:
+        return self.files[self.source[index]].node
+
+    def kind_of(self, index: int) -> str:
+        return self.kinds[self.kind[index]]
+
+    def position(self, index: int) -> int:
+        """Where an event is among all lines, as they were read."""
+        return index
+
+    def record(self, index: int) -> dict[str, Any]:
+        return cast(dict[str, Any], msgspec.json.decode(self.line(index)))
+
+    def mapped_fields(self, index: int) -> dict[str, object]:
+        """The fields of an event of a `mapped` kind, else none. Raises CannotCheck if one is missing."""
+        sources = self.mapped.get(self.kind_of(index))
+        try:
+            return extract(self.record(index), sources) if sources else {}
+        except ValueError as error:
+            raise CannotCheck(f"{self.place(index)}: {self.kind_of(index)} {error}") from error
+
+    def event(self, index: int) -> Event:
+        """Decode the whole event."""
+        file = self.file_of(index)
+        seq = index - file.first + 1
+        record = self.record(index)
+        own = {name: value for name, value in record.items() if name not in COMMON_FIELDS}
+        time_ms = record.get("time_ms")
+        key = self.key[index]
+        return Event(
+            node=file.node,
+            incarnation=file.incarnation,
+            seq=seq,
+            kind=self.kinds[self.kind[index]],
+            key=self.keys[key] if key >= 0 else "",
+            cause=tuple(map(self.id, self.causes_of(index))),
+            fields=own | self.mapped_fields(index),
+            time_ms=int(time_ms) if isinstance(time_ms, int | float) else 0,
+            file=str(file.path),
+            line=seq,
+            id=self.id(index),
+        )
+
+    def events(self) -> Iterator[Event]:
+        """Every event, in the order of the files."""
+        return map(self.event, range(len(self)))
+
+
+def spelled(value: object) -> str:
+    """A value from a trace, formatted for messages."""
+    match value:
+        case None:
+            return "none"
+        case msgspec.UNSET:
+            return "absent"
+        case tuple() | list():
+            return "[" + ", ".join(map(str, value)) + "]"
+        case dict():
+            return "(" + ", ".join(f"{name}: {spelled(item)}" for name, item in value.items()) + ")"
+        case bool():
+            return str(value).lower()
+        case _:
+            return str(value)
+
+
+def load(run_dir: Path, manifest: Manifest) -> Traces:
+    """Load traces/*.ndjson of a run. Raises CannotCheck, with file and line, if anything is wrong with them."""
+    found = _files(run_dir)
+    traces = Traces(manifest, _nodes(run_dir, manifest, found))
+    numbers = {(file.node, file.incarnation): number for number, file in enumerate(found)}
+    pending = array("l")  # file number and seq of each cause, whose file may not be loaded yet
+    reader = _Reader(traces, manifest, numbers, pending)
+    for file in found:
+        file.first = len(traces)
+        traces.files.append(file)
+        reader.read(file)
+    _resolve(traces, pending)
+    return traces
+
+
+def _files(run_dir: Path) -> list[TraceFile]:
+    folder = run_dir / "traces"
+    if not folder.is_dir():
+        raise CannotCheck(f"{run_dir}: is no run directory: it has no folder traces/ with the nodes' files")
+    files = []
+    for path in folder.glob("*.ndjson"):
+        named = _FILE_NAME.match(path.name)
+        if named is None:
+            raise CannotCheck(f"{path}: a trace file must be named <node>.<incarnation>.ndjson")
+        files.append(TraceFile(path, named["node"], int(named["incarnation"]), 0))
+    if not files:
+        raise CannotCheck(f"{folder}: there is no *.ndjson file, so there is nothing to check")
+    return sorted(files, key=lambda file: (file.node, file.incarnation))
+
+
+def _nodes(run_dir: Path, manifest: Manifest, files: Sequence[TraceFile]) -> list[str]:
+    """All nodes, sorted: those with a file, and those named in run.json or in the first line of the first file."""
+    nodes = {file.node for file in files}
+    description = run_dir / "run.json"
+    if description.is_file():
+        try:
+            nodes.update(msgspec.json.decode(description.read_bytes(), type=_RunNodes).nodes)
+        except msgspec.DecodeError as error:
+            raise CannotCheck(f"{description}: {error}") from error
+    if manifest.start is not None and manifest.start.nodes_field is not None:
+        first = _first_line(files[0].path)
+        named = first.get(manifest.start.nodes_field)
+        if isinstance(named, list):
+            nodes.update(name for name in named if isinstance(name, str))
+    return sorted(nodes)
+
+
+class _RunNodes(msgspec.Struct):
+    nodes: list[str] = []
+
+
+def _first_line(path: Path) -> dict[str, object]:
+    with path.open("rb") as file:
+        try:
+            record = msgspec.json.decode(file.readline(CHUNK_BYTES))
+        except (msgspec.DecodeError, UnicodeDecodeError):
+            return {}  # the reader reports it, with the line
+    return record if isinstance(record, dict) else {}
+
+
+class _Reader:
+    """Reads the fields that ordering needs, one file after another, into the arrays."""
+
+    def __init__(
+        self, traces: Traces, manifest: Manifest, numbers: Mapping[tuple[str, int], int], pending: "array[int]"
+    ) -> None:
+        self._traces = traces
+        self._manifest = manifest
+        self._prefixes = {f"{node}.{incarnation}": number for (node, incarnation), number in numbers.items()}
+        self._pending = pending
+        self._kind_numbers = {kind: number for number, kind in enumerate(traces.kinds)}
+        self._key_numbers: dict[str, int] = {}
+        self._agreed: dict[str, tuple[object, Path]] = {}
+        self._numbers: dict[int, int] = {}
+        fields: list[tuple[str, Any] | tuple[str, Any, Any]] = [
+            ("node", str),
+            ("incarnation", int),
+            ("seq", int),
+            ("event", str),
+            ("cause", list[str], []),
+        ]
+        absent: dict[str, object] = {} if manifest.durable else {"number": 0}
+        if manifest.split_by is None:
+            absent["key"] = None
+            traces.keys.append(ONLY_KEY)
+        else:
+            fields.append(("key", str | None, msgspec.field(default=None, name=manifest.split_by)))
+        durable = manifest.durable
+        if durable is not None:
+            fields.append(("number", int, msgspec.field(default=0, name=durable.number)))
+            fields.append(("numbered_by", int, msgspec.field(default=1, name=durable.by)))
+        head = msgspec.defstruct("Head", fields, gc=False, namespace=absent)
+        self._decode = msgspec.json.Decoder(head).decode
+
+    def read(self, file: TraceFile) -> None:
+        self._numbers.clear()
+        if file.path.stat().st_size == 0:
+            raise CannotCheck(f"{file.path}: is empty: a process writes its first line when it starts; was it copied?")
+        with file.path.open("rb") as opened:
+            file.content = mmap.mmap(opened.fileno(), 0, access=mmap.ACCESS_READ)
+        ends_with_newline = file.content[-1:] == b"\n"
+        last = len(file.content)
+        position = 0
+        while position < last:
+            end = file.content.rfind(b"\n", position, position + CHUNK_BYTES) + 1
+            if end == 0:
+                end = file.content.find(b"\n", position) + 1 or last
+            lines = file.content[position:end].split(b"\n")
+            if lines[-1] == b"":
+                lines.pop()
+            if end == last and not ends_with_newline:
+                position = self._lines(file, lines[:-1], position)
+                self._truncated(file, lines[-1], position)
+            else:
+                self._lines(file, lines, position)
+            position = end
+        if file.count == 0:
+            raise CannotCheck(f"{file.path}: has no whole line, so it says nothing of what this process did")
+        self._check_ends(file)
+        if not ends_with_newline:
+            return
+        file.offsets.append(last)
+
+    def _check_ends(self, file: TraceFile) -> None:
+        """A process starts once and stops once, so these events may only be at the ends of its file."""
+        own = self._traces.kind[file.first : file.first + file.count]
+        start = self._manifest.start
+        if start is not None and own.count(self._kind_numbers[start.event]) > 1:
+            raise CannotCheck(f"{file.path}: has {start.event} again after its first line: these are two traces")
+        if self._manifest.stop is not None and own.count(self._kind_numbers[self._manifest.stop]) > file.has_stop:
+            raise CannotCheck(f"{file.path}: has {self._manifest.stop} before its last line, so it is no clean end")
+
+    def _lines(self, file: TraceFile, lines: Sequence[bytes], position: int) -> int:
+        """Add these whole lines, the first of which begins at `position`; return where the next one would begin."""
+        traces = self._traces
+        decode, kind_numbers, key_numbers = self._decode, self._kind_numbers, self._key_numbers
+        add_kind, add_key, add_offset = traces.kind.append, traces.key.append, file.offsets.append
+        add_source, source = traces.source.append, len(traces.files) - 1
+        prefixes, pending, cause_first = self._prefixes, self._pending, traces.cause_first
+        node, incarnation, seq = file.node, file.incarnation, file.count
+        numbers, ignored = self._numbers, len(traces.kinds) - len(self._manifest.kinds)  # these kinds come first
+        for line in lines:
+            seq += 1
+            try:
+                head = cast(_Head, decode(line))
+                if head.seq != seq or head.node != node or head.incarnation != incarnation:
+                    raise _misplaced(head, file, seq)
+                if head.number:
+                    if head.number != numbers.get(head.numbered_by, 0) + 1:
+                        raise self._misnumbered(head)
+                    numbers[head.numbered_by] = head.number
+                kind = kind_numbers[head.event]
+                key = head.key
+                number = NO_KEY if key is None or kind < ignored else key_numbers.get(key, NO_KEY)
+                if number == NO_KEY:
+                    number = self._key(head)
+                for cause in head.cause:
+                    prefix, _, cause_seq = cause.rpartition(".")
+                    pending.append(prefixes[prefix])
+                    pending.append(int(cause_seq))
+            except (msgspec.DecodeError, KeyError, ValueError, OverflowError) as error:
+                raise self._error(file, seq, line, error) from error
+            add_kind(kind)
+            add_key(number)
+            add_offset(position)
+            cause_first.append(len(pending) // 2)
+            add_source(source)
+            position += len(line) + 1
+            if seq == 1:
+                self._check_start(file, line)
+        file.count = seq
+        if lines:
+            file.has_stop = traces.kinds[traces.kind[-1]] == self._manifest.stop
+        return position
+
+    def _misnumbered(self, head: _Head) -> "_Misplaced":
+        assert self._manifest.durable is not None
+        return _Misplaced(
+            f"{self._manifest.durable.number} is {head.number}, but {self._numbers.get(head.numbered_by, 0) + 1} is "
+            "next: a durable event is missing, or here twice"
+        )
+
+    def _key(self, head: _Head) -> int:
+        traces = self._traces
+        if head.event in self._manifest.ignored:
+            return NO_KEY
+        if self._manifest.split_by is None:
+            return 0
+        if head.event in traces.everywhere:
+            if head.key is not None:
+                raise ValueError(
+                    f"a {head.event} is about all keys, but the field {self._manifest.split_by!r} names one"
+                )
+            return EVERY_KEY
+        if head.key is None:
+            raise ValueError(f"the field {self._manifest.split_by!r} is missing, by which traces are split")
+        self._key_numbers[head.key] = len(traces.keys)
+        traces.keys.append(head.key)
+        return len(traces.keys) - 1
+
+    def _truncated(self, file: TraceFile, line: bytes, position: int) -> None:
+        """Handle a last line without a newline: keep it if it is whole; otherwise skip it, and note that."""
+        where = f"{file.path}:{file.count + 1}"
+        if file.has_stop:
+            raise CannotCheck(f"{where}: a line after the last one of a clean end ({self._manifest.stop})")
+        try:
+            msgspec.json.decode(line)
+        except msgspec.DecodeError:
+            self._traces.notes.append(
+                f"{where}: the last line is truncated ({len(line)} bytes), as a killed process leaves it; left out"
+            )
+            file.offsets.append(position)
+            return
+        self._lines(file, (line,), position)
+        file.offsets.append(position + len(line) + 1)
+
+    def _check_start(self, file: TraceFile, line: bytes) -> None:
+        start = self._manifest.start
+        if start is None:
+            return
+        first = msgspec.json.decode(line)
+        if first["event"] != start.event:
+            raise CannotCheck(f"{file.path}:1: the first line must be {start.event!r}, but it is {first['event']!r}")
+        version = first.get(start.version_field)
+        if version != start.version:
+            raise CannotCheck(
+                f"{file.path}:1: {start.version_field} is {version!r}, but {self._manifest.path} is for "
+                f"{start.version}; use the checker and the manifest that belong to these traces"
+            )
+        for name in start.agreed:
+            value, before = first.get(name), self._agreed.setdefault(name, (first.get(name), file.path))
+            if value != before[0]:
+                raise CannotCheck(
+                    f"{file.path}:1: {name} is {spelled(value)}, but {spelled(before[0])} in {before[1]}: "
+                    "these are not traces of one run"
+                )
+
+    def _error(self, file: TraceFile, seq: int, line: bytes, error: Exception) -> CannotCheck:
+        where = f"{file.path}:{seq}"
+        if isinstance(error, msgspec.ValidationError | _Misplaced):
+            return CannotCheck(f"{where}: {error}")
+        if isinstance(error, msgspec.DecodeError | UnicodeDecodeError):
+            return CannotCheck(f"{where}: is no JSON object ({error}): {line[:80]!r}")
+        head = cast(_Head, self._decode(line))
+        if head.event not in self._kind_numbers:
+            known = ", ".join(self._traces.kinds)
+            return CannotCheck(f"{where}: {self._manifest.path} knows no event {head.event!r}; it knows {known}")
+        for cause in head.cause:
+            prefix, _, cause_seq = cause.rpartition(".")
+            if prefix not in self._prefixes or not cause_seq.isdecimal():
+                return CannotCheck(f"{where}: the cause {cause!r} is of no trace file of this run")
+        return CannotCheck(f"{where}: {error}")
+
+
+class _Misplaced(ValueError):
+    """A line that is out of place in its file."""
+
+
+def _misplaced(head: _Head, file: TraceFile, seq: int) -> _Misplaced:
+    if head.seq != seq:
+        return _Misplaced(
+            f"seq is {head.seq}, but {seq} is next: the trace has a hole or a line twice, and cannot be checked"
+        )
+    return _Misplaced(
+        f"is of node {head.node!r}, incarnation {head.incarnation}, in the file of {file.node}.{file.incarnation}"
+    )
+
+
+def _resolve(traces: Traces, pending: "array[int]") -> None:
+    """Turn the (file, seq) of each cause into an event index."""
+    firsts = [file.first for file in traces.files]
+    counts = [file.count for file in traces.files]
+    append = traces.causes.append
+    pairs = iter(pending)
+    for number, seq in zip(pairs, pairs, strict=True):
+        if not 0 < seq <= counts[number]:
+            file = traces.files[number]
+            effect = bisect_right(traces.cause_first, len(traces.causes)) - 1
+            raise CannotCheck(
+                f"{traces.place(effect)}: its cause {file.node}.{file.incarnation}.{seq} is not in {file.path}, which "
+                f"has {counts[number]} lines: an event must be out before any message that it sends"
+            )
+        append(firsts[number] + seq - 1)

@@ -1,0 +1,258 @@
+"""Loads logs that were not written for the checker, as the manifest's [log] describes them: NDJSON, or OTLP spans.
+
+The result is the same as that of checker/trace/load.py, and messages name the lines of the original files. Unlike traces,
+logs are held in memory, and have no sequence numbers: only the spec can notice that a line is missing.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from fnmatch import fnmatchcase
+from itertools import groupby
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+from msgspec import UNSET
+
+from checker.errors import CannotCheck
+from checker.tla.literals import INTEGER_MAX
+from checker.trace import otlp
+from checker.trace.load import NO_KEY, ONLY_KEY, Event, TraceFile, Traces
+from checker.trace.manifest import Kind, Manifest
+from checker.trace.mapping import Log, lookup, matches
+from checker.trace.order import Instant, are_vector_clocks, instant
+from checker.untrusted import is_truncated
+
+ONLY_NODE: Final = "system"
+"""The node of all events, if the log names none."""
+
+NODES_MAX: Final = 2**16 - 1
+
+
+@dataclass(slots=True, eq=False)
+class _Entry:
+    """One record of a log. If it is no event of the spec, it has no `kind`, but still passes causality on."""
+
+    path: Path
+    line: int
+    record: dict[str, Any]
+    node: str | int = ONLY_NODE
+    kind: Kind | None = None
+    causes: list["_Entry"] = field(default_factory=list)
+
+    @property
+    def place(self) -> str:
+        return f"{self.path}:{self.line}"
+
+    def name_at(self, path: str, key: str) -> str | int:
+        """The string or integer at a path, which the manifest gives as `key`."""
+        value = lookup(self.record, path)
+        if not isinstance(value, str | int):
+            raise CannotCheck(f"{self.place}: has no string or integer at {path!r}; correct {key} or log.where")
+        return value
+
+
+class _LogTraces(Traces):
+    """The records of logs, arranged as if each node had written one trace file."""
+
+    def __init__(self, manifest: Manifest, entries: Sequence[_Entry]) -> None:
+        names = {str(name): name for entry in entries for name in _nodes_of(entry, manifest)}
+        super().__init__(manifest, sorted(names))
+        if all(isinstance(name, int) and abs(name) <= INTEGER_MAX for name in names.values()):
+            self.node_names = tuple(names[node] for node in self.nodes)
+        self._positions = {entry: position for position, entry in enumerate(entries)}
+        self._entries = sorted(entries, key=lambda entry: str(entry.node))
+        self._add_files()
+        self._add_events(manifest.split_by)
+
+    def _add_files(self) -> None:
+        for node, group in groupby(self._entries, key=lambda entry: str(entry.node)):
+            own = list(group)
+            if len(self.files) == NODES_MAX:
+                raise CannotCheck(f"{own[0].place}: the logs have more than {NODES_MAX:,} nodes; correct log.node")
+            self.files.append(TraceFile(own[0].path, node, 1, len(self.source), len(own)))
+            self.source.extend([len(self.files) - 1] * len(own))
+
+    def _add_events(self, split_by: str | None) -> None:
+        indices = {entry: index for index, entry in enumerate(self._entries)}
+        keys: dict[str, int] = {}
+        for entry in self._entries:
+            if entry.kind is None:
+                self.kind.append(0)  # the ignored kinds come first
+                self.key.append(NO_KEY)
+            else:
+                key = str(entry.name_at(split_by, "split_by")) if split_by else ONLY_KEY
+                self.kind.append(self.kinds.index(entry.kind.name))
+                self.key.append(keys.setdefault(key, len(keys)))
+            self.causes.extend(indices[cause] for cause in entry.causes)
+            self.cause_first.append(len(self.causes))
+        self.keys.extend(keys)
+
+    def place(self, index: int) -> str:
+        return self._entries[index].place
+
+    def id(self, index: int) -> str:
+        return f"{self._entries[index].path.name}:{self._entries[index].line}"
+
+    def position(self, index: int) -> int:
+        return self._positions[self._entries[index]]
+
+    def line(self, index: int) -> bytes:
+        return msgspec.json.encode(self.record(index))
+
+    def record(self, index: int) -> dict[str, Any]:
+        return self._entries[index].record
+
+    def event(self, index: int) -> Event:
+        entry = self._entries[index]
+        return replace(super().event(index), file=str(entry.path), line=entry.line)
+
+
+def load_logs(run: Path, manifest: Manifest) -> Traces:
+    """Load one log, or those in a directory. Raises CannotCheck, with file and line, if they do not fit."""
+    log = manifest.log
+    assert log is not None
+    notes: list[str] = []
+    files = _files(run, log)
+    if manifest.order.by == "line" and len(files) > 1:
+        notes.append(f"{len(files)} logs are replayed one after another, by name; if they overlap in time, set [order]")
+    every = [entry for path in files for entry in _entries(path, log, notes)]
+    entries = [entry for entry in every if matches(entry.record, log.where)]
+    _link(entries, log, notes)
+    entries = [entry for entry in entries if _classify(entry, manifest, log)]
+    clock = manifest.order.field
+    is_logical = clock is not None and are_vector_clocks((entry.record for entry in entries), clock)
+    if manifest.order.by == "field" or log.format == "otlp" or is_logical:
+        entries = _sorted(entries, clock or "start")
+    _join(entries, manifest, log, notes)
+    if others := len(every) - sum(entry.kind is not None for entry in entries):
+        notes.append(f"{others:,} of {len(every):,} records are ignored, filtered out, or parts of other events")
+    traces = _LogTraces(manifest, entries)
+    traces.notes.extend(notes)
+    return traces
+
+
+def _files(run: Path, log: Log) -> list[Path]:
+    files = [run] if run.is_file() else sorted(path for path in run.glob(log.files) if path.is_file())
+    if not files:
+        raise CannotCheck(f"{run}: is neither a log nor a directory with files {log.files}; see log.files")
+    return files
+
+
+def _entries(path: Path, log: Log, notes: list[str]) -> Iterator[_Entry]:
+    try:
+        lines = path.read_bytes().split(b"\n")
+    except OSError as error:
+        raise CannotCheck(f"{path}: cannot be read ({error.strerror})") from error
+    for number, line in enumerate(lines, start=1):
+        if not line.strip():
+            continue
+        try:
+            record = msgspec.json.decode(line, type=dict[str, Any])
+            yield from (
+                _Entry(path, number, each) for each in (otlp.spans(record) if log.format == "otlp" else [record])
+            )
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+            if number < len(lines) or not is_truncated(line, error):
+                raise CannotCheck(f"{path}:{number}: is not {log.format} ({error}): {line[:80]!r}") from error
+            notes.append(f"{path}:{number}: the last line is truncated, as a killed process leaves it; left out")
+
+
+def _link(entries: Sequence[_Entry], log: Log, notes: list[str]) -> None:
+    """Find each record's causes. A span's parent may well be in a service that was not recorded."""
+    if not log.id or not log.cause:
+        return
+    by_id: dict[str, _Entry] = {}
+    for entry in entries:
+        name = lookup(entry.record, log.id)
+        if name not in (UNSET, None) and by_id.setdefault(str(name), entry) is not entry:
+            raise CannotCheck(f"{entry.place}: has the id {name!r}, and so has {by_id[str(name)].place}")
+    missing = 0
+    for entry in entries:
+        for name in dict.fromkeys(map(str, _listed(lookup(entry.record, log.cause)))):
+            if name in by_id:
+                entry.causes.append(by_id[name])
+            elif log.format == "otlp":
+                missing += 1
+            else:
+                raise CannotCheck(f"{entry.place}: its cause {name!r} is the {log.id!r} of no record")
+    if missing:
+        notes.append(f"{missing:,} parents or links of spans are not in the logs, and so order nothing")
+
+
+def _classify(entry: _Entry, manifest: Manifest, log: Log) -> bool:
+    """Set a record's kind and node. Return False for an ignored one that has no bearing on any other."""
+    name = _name(entry, log)
+    kinds = manifest.kinds.values()
+    entry.kind = next((k for k in kinds if name in k.selector.names and matches(entry.record, k.selector.where)), None)
+    if entry.kind is None and not any(name in kind.selector.joins for kind in kinds):
+        if not any(fnmatchcase(name, pattern) for pattern in manifest.ignored):
+            raise CannotCheck(
+                f"{entry.place}: no event of {manifest.path} matches this {name!r}; add one, or ignore it"
+            )
+        if not entry.causes and not (log.id and lookup(entry.record, log.id) is not UNSET):
+            return False
+    if log.node:
+        entry.node = entry.name_at(log.node, "log.node")
+    return True
+
+
+def _name(entry: _Entry, log: Log) -> str:
+    return str(entry.name_at(log.event or "event", "log.event"))
+
+
+def _sorted(entries: Sequence[_Entry], path: str) -> list[_Entry]:
+    """Sort by a field. Where it is equal, causes come first, and otherwise the order of the lines stays."""
+    import networkx as nx  # slow to import
+
+    instants: list[Instant] = [instant(entry.record, path, entry.place) for entry in entries]
+    numbers = {entry: number for number, entry in enumerate(entries)}
+    graph: nx.DiGraph[int] = nx.DiGraph()
+    graph.add_nodes_from(numbers.values())
+    edges = ((numbers[cause], number) for entry, number in numbers.items() for cause in entry.causes)
+    graph.add_edges_from((cause, effect) for cause, effect in edges if instants[cause] == instants[effect])
+    try:
+        return [entries[number] for number in nx.lexicographical_topological_sort(graph, instants.__getitem__)]
+    except nx.NetworkXUnfeasible:
+        raise CannotCheck(f"{entries[nx.find_cycle(graph)[0][0]].place}: is among its own causes") from None
+
+
+def _join(entries: Sequence[_Entry], manifest: Manifest, log: Log, notes: list[str]) -> None:
+    """Put into each event that `joins` earlier records these records, each under its name."""
+    join_by = {name: kind.selector.join_by for kind in manifest.kinds.values() for name in kind.selector.joins}
+
+    def group(entry: _Entry, name: str) -> tuple[str, str | int]:
+        path = join_by[name]
+        return name, entry.name_at(path, "join_by") if path else entry.node
+
+    waiting: dict[tuple[str, str | int], _Entry] = {}
+    unused = 0
+    for entry in entries:
+        if entry.kind is None and (name := _name(entry, log)) in join_by:
+            waiting[group(entry, name)] = entry
+            unused += 1
+        for name in entry.kind.selector.joins if entry.kind else ():
+            part = waiting.pop(group(entry, name), None)
+            if part is None:
+                raise CannotCheck(f"{entry.place}: joins an earlier {name!r}, but there is none; is the log whole?")
+            entry.record[name] = part.record
+            unused -= 1
+    if unused:
+        notes.append(f"{unused:,} records began a step that no event completed; they were not replayed")
+
+
+def _nodes_of(entry: _Entry, manifest: Manifest) -> Iterator[str | int]:
+    """An event's node, and those that its fields name: these may have logged nothing themselves."""
+    if entry.kind is None:
+        return
+    yield entry.node
+    for name, source in entry.kind.sources.items():
+        if manifest.domains[source.domain].type in ("node", "set"):
+            named = _listed(lookup(entry.record, source.path or name))
+            yield from (node for node in named if isinstance(node, str | int))
+
+
+def _listed(value: object) -> list[object]:
+    if value in (UNSET, None, ""):
+        return []
+    return value if isinstance(value, list) else [value]

@@ -1,0 +1,515 @@
+"""The manifest: all that the checker knows about a spec and the traces that it judges.
+
+A manifest is a TOML file beside the spec's modules; docs/reference/manifests.md lists its keys. It names the trace module,
+the field to split a run by, how each field of each event becomes a TLA+ value, what may cause what, and how to corrupt
+a trace so that it must be refused. This module reads and validates it. Nothing else in the checker knows any protocol.
+"""
+
+import dataclasses
+import inspect
+import tomllib
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final, Literal, get_args, get_origin
+
+import msgspec
+
+from checker.errors import CannotCheck
+from checker.tla.libraries import COMMUNITY
+from checker.trace import otlp
+from checker.trace.manifest_faults import faults_of
+from checker.trace.mapping import Conjuncts, Field, Log, Observed, Order, Selector, Spec, Step, Transition, Where
+from checker.trace.slots import HashName
+
+DomainType = Literal["symbol", "int", "rank", "pair", "enum", "set", "list", "bool", "node", "value"]
+ParamDefault = Literal["all", "first", "majority", "none"]
+GENERATED_MODULE: Final = "TraceDriver"
+ANY_COUNT: Final = range(2**31)
+
+
+class Domain(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """How the values of a field become TLA+ values.
+
+    symbol: any text, numbered separately in each trace (None is 0; with `sorted`, in the order of the texts). int:
+    itself, from 0. rank: an integer, as its rank among the trace's values (None is 0). pair: [round, node], ordered by
+    round and then by node (None is 0; round 0 of node i is i). enum: one of `values`, a string in TLA+. set: a set of
+    nodes. list: a sequence of integers from 0. bool. node. value: any JSON as it is (checker/tla/literals.py); with
+    `sets`, its arrays are sets.
+    """
+
+    type: DomainType
+    sorted: bool = False
+    values: tuple[str, ...] = ()
+    sets: bool = False
+
+
+BUILT_IN: Mapping[str, Domain] = {
+    "int": Domain("int"),
+    "bool": Domain("bool"),
+    "node": Domain("node"),
+    "set": Domain("set"),
+    "list": Domain("list"),
+    "value": Domain("value"),
+}
+
+
+class Canary(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A field that a correct spec checks: a trace with any other value there must be refused."""
+
+    event: str
+    field: str
+
+
+class Param(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A constant of one trace, from its first event with a field of this name, else the default over all nodes."""
+
+    domain: str
+    default: ParamDefault
+
+
+class Start(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The event on the first line of every file, and its fields for the format's version and the nodes.
+
+    The fields in `agreed` must be the same in all files. If they differ, the traces are from several systems, or from
+    nodes that disagree about which system they belong to.
+    """
+
+    event: str
+    version_field: str
+    version: int
+    nodes_field: str | None = None
+    agreed: tuple[str, ...] = ()
+
+
+class Enabled(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """What else the node `n` of a refused event could have done in that state, as the TLA+ expression `of`."""
+
+    of: str
+    shape: str
+
+
+@dataclass(frozen=True, slots=True)
+class Causes:
+    """What may cause an event: `count` events, or one on each of the nodes in the set field `each`.
+
+    With `parts`, there is one cause for each part instead, of one of its kinds. A part with a field in `when` needs a
+    cause only if that field is set. Causes of a kind in `own` must be on the same node.
+
+    `carries` maps each kind of cause to what must be equal: a field of the event -> a field of the cause. `by_kind`
+    gives, for a field of the event, the value that it must have for each kind of cause. With `once`, no two events of
+    this kind may name the same cause. With `any_kind`, causes of kinds not in `carries` are allowed too.
+    """
+
+    carries: Mapping[str, Mapping[str, str]]
+    by_kind: Mapping[str, Mapping[str, str | bool]]
+    count: range = range(1)
+    each: str | None = None
+    once: bool = False
+    parts: Mapping[str, frozenset[str]] = dataclasses.field(default_factory=dict)
+    when: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    own: frozenset[str] = frozenset()
+    any_kind: bool = False
+
+
+class Everywhere(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """An event that belongs to all keys or, if its field `slots` is not null, only to those in the slots listed there.
+
+    The slot of a key is the `hash` of its UTF-8 bytes modulo the number in the event's field `total`. With
+    `replaces_params`, the replay takes from these events what it would otherwise take from `[param]`.
+    """
+
+    slots: str
+    total: str
+    hash: HashName
+    replaces_params: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Kind:
+    """One kind of event: the operator that replays it, its fields with their domains, and what may cause it.
+
+    `branches` are the enum and bool fields that distinguish the branches of its action, for coverage. `opens` are kinds
+    that, in any incarnation of a node after its first, may occur for a key only after an event of this kind. An event
+    with `everywhere` has no key, and belongs to every key. One with `opens_as` can stand in for the kind that it names.
+    `sources` says where a record has each field.
+    """
+
+    name: str
+    replay: str
+    fields: Mapping[str, str]
+    causes: Causes
+    branches: tuple[str, ...]
+    sources: Mapping[str, Field]
+    selector: Selector
+    transition: Transition
+    opens: tuple[str, ...] = ()
+    everywhere: Everywhere | None = None
+    opens_as: str | None = None
+
+
+class Durable(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """How each disk numbers its durable events: 1, 2, 3… in the field `number`; `by` identifies the disk."""
+
+    number: str
+    by: str
+
+
+class Scans(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The events that show what replicas answered to lists, and had accepted by then (checker/history/amberio/scans.py).
+
+    `answer` is the event of an answer. One of the `steps` is taken for each change of what a replica has accepted, and
+    `lose` when it has lost everything. Then it answers no list until it is `back`. No two values of a path are accepted
+    with the same value in the field `stamp`. `hash` is that of the slots and of the answers' digests.
+    """
+
+    answer: str
+    stamp: str
+    steps: tuple[str, ...]
+    lose: str
+    back: str
+    hash: HashName
+
+
+class Answers(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The events in a node's trace that account for its answers to clients (checker/history/amberio/served.py).
+
+    A write is decided by one of the `proposals`, and answered after an `acknowledgement` with the same value in the
+    field `known_by`. A read is answered after a `read`, or after the acknowledgement of a proposal whose operation is
+    `reading`. A page of a list is answered after a `list`. Other fields are named as in histories. Only the system
+    writes to paths that begin with `internal`. With one of the `acceptances`, a replica stores a write. A write-through
+    is answered after `archived`. A `read` may name its `replicas`, and in `write_replicas` how many a write needs.
+    Unless a path is deleted, it recognises the retry of a put for `remembered_writes` generations.
+    """
+
+    proposals: tuple[str, ...]
+    acknowledgement: str
+    known_by: str
+    read: str
+    reading: str
+    list: str | None = None
+    internal: str | None = None
+    acceptances: tuple[str, ...] = ()
+    archived: str | None = None
+    write_replicas: str = "write_replicas"
+    scans: Scans | None = None
+    remembered_writes: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Manifest:
+    """A manifest that has been read and validated.
+
+    `history` names the model of the clients' histories, if any (checker/history/amberio/models.py). `explore` is the module
+    that searches on from the ends of traces, if any (checker/replay/explore.py). `state` has the shapes of the spec's
+    variables, and `shapes` the named shapes that they refer to (checker/tla/tla_value.py); like `enabled`, they serve
+    explanations only. With `branching`, a trace may fit several behaviours of the spec. With `named_nodes`, TLC sees
+    the nodes' names instead of 1, 2, 3… `also` has the manifests of other specs that judge the same traces. With
+    `vary_fields`, an accepted run is replayed with other values, to find fields without effect (checker/replay/variation.py).
+    """
+
+    path: Path
+    name: str
+    modules: Path
+    trace_module: str
+    split_by: str | None
+    domains: Mapping[str, Domain]
+    kinds: Mapping[str, Kind]
+    ignored: frozenset[str]
+    start: Start | None
+    stop: str | None
+    durable: Durable | None
+    params: Mapping[str, Param]
+    canaries: tuple[Canary, ...]
+    history: str | None
+    answers: Answers | None
+    explore: str | None
+    state: Mapping[str, str]
+    shapes: Mapping[str, str]
+    enabled: Mapping[str, Enabled]
+    libraries: tuple[Path, ...]
+    log: Log | None
+    order: Order
+    spec: Spec | None
+    named_nodes: bool
+    branching: bool
+    vary_fields: bool
+    also: "tuple[Manifest, ...]" = ()
+
+    @property
+    def search_path(self) -> tuple[Path, ...]:
+        return self.modules, *self.libraries, COMMUNITY
+
+    @property
+    def has_values(self) -> bool:
+        """Whether TLC gets JSON values, and so needs a constant for null."""
+        used = (self.domains[name] for kind in self.kinds.values() for name in kind.fields.values())
+        return self.spec is not None or any(domain.type == "value" for domain in used)
+
+    @property
+    def model_values(self) -> tuple[str, ...]:
+        return self.spec.model_values if self.spec else ()
+
+    @property
+    def trace_config(self) -> Path:
+        return self.modules / f"{self.trace_module}.cfg"
+
+
+_CausesFile = dict[str, bool | int | str | list[str | int] | dict[str, str | list[str] | dict[str, str | bool]]]
+
+
+class _KindFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    replay: str | None = None
+    action: Conjuncts | None = None
+    steps: tuple[str | Step, ...] = ()
+    snapshot: dict[str, str] = {}
+    observed: Observed = "after"
+    names: tuple[str, ...] = ()
+    where: Where = {}
+    joins: tuple[str, ...] = ()
+    join_by: str | None = None
+    fields: dict[str, str | Field] = {}
+    causes: _CausesFile | None = None
+    branches: tuple[str, ...] = ()
+    opens: tuple[str, ...] = ()
+    everywhere: Everywhere | None = None
+    opens_as: str | None = None
+
+
+class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    name: str
+    canary: tuple[Canary, ...]
+    event: dict[str, _KindFile]
+    trace_module: str | None = None
+    spec: Spec | None = None
+    split_by: str | None = None
+    extends: str | None = None
+    also: tuple[str, ...] = ()
+    modules: str = "."
+    libraries: tuple[str, ...] = ()
+    log: Log | None = None
+    order: Order | None = None
+    nodes: Literal["names", "numbers"] | None = None
+    branching: bool = False
+    vary_fields: bool = True
+    fields: dict[str, str | Field] = {}
+    schema: str | None = None
+    ignored: tuple[str, ...] = ()
+    start: Start | None = None
+    stop: str | None = None
+    durable: Durable | None = None
+    domain: dict[str, Domain] = {}
+    param: dict[str, Param] = {}
+    history: str | None = None
+    answers: Answers | None = None
+    explore: str | None = None
+    state: dict[str, str] = {}
+    shape: dict[str, str] = {}
+    enabled: dict[str, Enabled] = {}
+
+
+def find() -> Path:
+    """The manifest to use when neither the command line nor the run names one: the only one in ./spec."""
+    found = sorted(Path("spec").glob("*.toml"))
+    if len(found) == 1:
+        return found[0]
+    if found:
+        names = ", ".join(str(path) for path in found)
+        raise CannotCheck(f"there are several manifests ({names}); name one with --manifest")
+    raise CannotCheck("there is no manifest in ./spec; name one with --manifest")
+
+
+def _tree(path: Path) -> dict[str, object]:
+    try:
+        return tomllib.loads(path.read_text(encoding="utf-8"))
+    except OSError as error:
+        raise CannotCheck(f"{path}: cannot be read ({error.strerror}); name a manifest with --manifest") from error
+    except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
+        raise CannotCheck(f"{path}: is not TOML: {error}") from error
+
+
+def _merged(base: Mapping[str, object], own: Mapping[str, object]) -> dict[str, object]:
+    """Tables are merged key by key; any other value replaces that of `base`."""
+    merged = dict(base)
+    for key, value in own.items():
+        before = base.get(key)
+        merged[key] = _merged(before, value) if isinstance(before, dict) and isinstance(value, dict) else value
+    return merged
+
+
+def read(path: Path, libraries: Sequence[Path] = ()) -> Manifest:
+    """Read and validate a manifest. `libraries` are searched before those that it names.
+
+    Raises CannotCheck, with a line for each key that is wrong.
+    """
+    tree = _tree(path)
+    if isinstance(base := tree.get("extends"), str):
+        tree = _merged(_tree(path.parent / base), tree)
+    _raise_any(path, _type_faults(tree))
+    file = msgspec.convert(tree, _File)
+    if (file.spec is None) == (file.trace_module is None):
+        raise CannotCheck(f"{path}: give either trace_module, or [spec] to have the trace module generated")
+    faults: list[str] = []
+    domains = {**BUILT_IN, **file.domain}
+    kinds = {name: _kind(name, kind, file, faults) for name, kind in file.event.items()}
+    manifest = Manifest(
+        path=path,
+        name=file.name,
+        modules=path.parent / file.modules,
+        trace_module=file.trace_module or GENERATED_MODULE,
+        split_by=file.split_by,
+        domains=domains,
+        kinds=kinds,
+        ignored=_ignored(file),
+        start=file.start,
+        stop=file.stop,
+        durable=file.durable,
+        params=file.param,
+        canaries=file.canary,
+        history=file.history,
+        answers=file.answers,
+        explore=file.explore,
+        state=file.state,
+        shapes=file.shape,
+        enabled=file.enabled,
+        libraries=(*libraries, *(path.parent / library for library in file.libraries)),
+        log=_log(file.log),
+        order=file.order or _default_order(file.log),
+        spec=file.spec,
+        vary_fields=file.vary_fields,
+        named_nodes=file.nodes == "names" if file.nodes else file.spec is not None,
+        branching=file.branching or any(len(kind.steps) > 1 for kind in file.event.values()),
+    )
+    _raise_any(path, (*faults, *faults_of(manifest)))
+    return _beside(manifest, [read(path.parent / other, libraries) for other in file.also])
+
+
+def _beside(main: Manifest, others: Sequence[Manifest]) -> Manifest:
+    """Manifests of the same traces: each ignores the events of the others."""
+    kinds = main.ignored.union(main.kinds, *(other.kinds for other in others))
+    also = (dataclasses.replace(each, ignored=kinds.difference(each.kinds), stop=main.stop) for each in others)
+    return dataclasses.replace(main, ignored=kinds.difference(main.kinds), also=tuple(also))
+
+
+def json_schema() -> dict[str, Any]:
+    """The format of a manifest, for editors."""
+    schema = msgspec.json.schema(_File)
+    for definition in schema["$defs"].values():
+        if "description" in definition:  # a docstring, which keeps its indentation before Python 3.13
+            definition["description"] = inspect.cleandoc(definition["description"])
+    return schema
+
+
+def _raise_any(path: Path, faults: Iterable[str]) -> None:
+    if lines := [f"{path}: {fault}" for fault in faults]:
+        raise CannotCheck("\n".join(lines))
+
+
+def _type_faults(tree: Mapping[str, object]) -> Iterator[str]:
+    """msgspec stops at the first fault, so each key, and each entry of a table of tables, is converted by itself."""
+    fields = {field.name: field for field in msgspec.structs.fields(_File)}
+    yield from (f"missing required field `{key}`" for key, each in fields.items() if each.required and key not in tree)
+    for key, value in tree.items():
+        if key not in fields:
+            yield f"unknown field `{key}`; use {', '.join(fields)}"
+            continue
+        wanted, entries = fields[key].type, {key: value}
+        if get_origin(wanted) is dict and isinstance(value, dict):
+            wanted, entries = get_args(wanted)[1], {f"{key}.{name}": entry for name, entry in value.items()}
+        for place, entry in entries.items():
+            try:
+                msgspec.convert(entry, wanted)
+            except msgspec.ValidationError as error:
+                yield f"{place}: {error}"
+
+
+def _ignored(file: _File) -> frozenset[str]:
+    bounds = (file.start.event if file.start else None, file.stop)
+    return frozenset((*file.ignored, *(event for event in bounds if event is not None)))
+
+
+def _log(log: Log | None) -> Log | None:
+    if log is None or log.format != "otlp":
+        return log
+    return msgspec.structs.replace(log, **{key: path for key, path in otlp.PATHS.items() if getattr(log, key) is None})
+
+
+def _default_order(log: Log | None) -> Order:
+    if log is None:
+        return Order("cause")
+    return Order("clock", "start") if log.format == "otlp" else Order("line")
+
+
+def _kind(name: str, kind: _KindFile, file: _File, faults: list[str]) -> Kind:
+    given = [key for key in ("replay", "action", "steps", "snapshot") if getattr(kind, key)]
+    if file.spec is None and given != ["replay"]:
+        faults.append(f"event.{name}: with trace_module, give `replay`; action, steps and snapshot need [spec]")
+    if file.spec is not None and (kind.replay or len(given) > 1):
+        faults.append(f"event.{name}: has {' and '.join(given)}; with [spec], give one of action, steps and snapshot")
+    sources = {key: Field(each) if isinstance(each, str) else each for key, each in (file.fields | kind.fields).items()}
+    steps = (
+        [Step(kind.action)] if kind.action else [Step(each) if isinstance(each, str) else each for each in kind.steps]
+    )
+    unspecified: _CausesFile = {"any": file.spec is not None or file.log is not None}
+    return Kind(
+        name=name,
+        replay=kind.replay or f"Replay_{name}",
+        fields={key: source.domain for key, source in sources.items()},
+        causes=_causes(name, unspecified if kind.causes is None else kind.causes, faults),
+        branches=kind.branches,
+        sources=sources,
+        selector=Selector(kind.names or (name,), kind.where, kind.joins, kind.join_by),
+        transition=Transition(tuple(steps), kind.observed, kind.snapshot),
+        opens=kind.opens,
+        everywhere=kind.everywhere,
+        opens_as=kind.opens_as,
+    )
+
+
+def _count(value: object) -> range:
+    """The numbers that `count` allows; none if it is malformed."""
+    match value:
+        case int():
+            return range(value, value + 1)
+        case [int(least), int(most)]:
+            return range(least, most + 1)
+        case _:
+            return range(0)
+
+
+def _causes(name: str, given: _CausesFile, faults: list[str]) -> Causes:
+    carries: dict[str, Mapping[str, str]] = {}
+    by_kind: dict[str, Mapping[str, str | bool]] = {}
+    parts: dict[str, frozenset[str]] = {}
+    when: dict[str, str] = {}
+    own: frozenset[str] = frozenset()
+    count, each, once = ANY_COUNT if given.get("any") else range(1), None, False
+    any_kind = False
+    for key, value in given.items():
+        if key == "once" and isinstance(value, bool):
+            once = value
+        elif key == "any" and isinstance(value, bool):
+            any_kind = value
+        elif key == "count":
+            if not (count := _count(value)):
+                faults.append(f"event.{name}.causes.count is {value!r}; give a number, or [least, most]")
+        elif key == "each" and isinstance(value, str):
+            each = value
+        elif key == "by_kind" and isinstance(value, dict):
+            by_kind = {field: values for field, values in value.items() if isinstance(values, dict)}
+        elif key == "parts" and isinstance(value, dict):
+            parts = {part: frozenset(kinds) for part, kinds in value.items() if isinstance(kinds, list)}
+        elif key == "when" and isinstance(value, dict):
+            when = {part: field for part, field in value.items() if isinstance(field, str)}
+        elif key == "own" and isinstance(value, list):
+            own = frozenset(map(str, value))
+        elif isinstance(value, list):
+            carries[key] = {field: field for field in map(str, value)}
+        elif isinstance(value, dict):
+            carries[key] = {field: other for field, other in value.items() if isinstance(other, str)}
+        else:
+            faults.append(
+                f"event.{name}.causes.{key} is {value!r}; give count, each, any, parts, when, own, once, by_kind or "
+                "a kind with its equal fields"
+            )
+    return Causes(carries, by_kind, count, each, once, parts, when, own, any_kind)

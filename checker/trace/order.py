@@ -1,0 +1,168 @@
+"""The order in which a run is replayed: a linear extension of each node's own order and of the causes of events.
+
+By default no clock is used. Which extension is taken makes no difference if the spec's unordered events commute; `seed`
+picks another one to test that. For logs that lack causes, the manifest's [order] picks one by line, field or clock.
+Real time between clients is not in this graph: it is judged on the clients' histories.
+"""
+
+import heapq
+import random
+import re
+from array import array
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+from decimal import Decimal
+from itertools import groupby, pairwise
+
+from checker.errors import CannotCheck
+from checker.trace.load import Traces
+from checker.trace.mapping import Order, lookup
+
+Instant = int | float | Decimal
+_FRACTION = re.compile(r"\.[0-9]+")
+
+STEPS_DOUBLED_MAX = 6
+"""A random linear extension continues with one node for up to 1, 2, 4 … events, each limit equally likely. So a node
+may stop at any event, and another may run far ahead of it."""
+
+
+def ordered(traces: Traces, order: Order, seed: int | None = None) -> "array[int]":
+    """The indices of all events in a manifest's order. Raises CannotCheck if the events contradict it."""
+    if order.by == "cause":
+        return linear_extension(traces, seed)
+    if seed is not None:
+        raise CannotCheck(f"--seed-order needs a partial order, but the manifest orders by {order.by}; leave it out")
+    instants = [
+        instant(traces.record(index), order.field, traces.place(index)) if order.field else traces.position(index)
+        for index in range(len(traces))
+    ]
+    chains = _chains(traces)
+    if order.field and are_vector_clocks(map(traces.record, range(len(traces))), order.field):
+        chains = [[index, index + 1] for index in range(len(traces))]
+    merged = _earliest_first(traces, instants, chains)
+    for before, after in pairwise(merged if order.by != "clock" else ()):
+        if instants[after] < instants[before]:
+            raise CannotCheck(
+                f"{traces.place(after)}: depends on {traces.place(before)}, which is later by {order.field or 'line'}; "
+                'order by "cause" or by "clock" instead'
+            )
+    return merged
+
+
+def are_vector_clocks(records: Iterable[object], path: str) -> bool:
+    """Do all have a vector clock there? Unlike a time it never runs backwards, so it overrules the order of lines."""
+    return all(isinstance(lookup(record, path), dict | list) for record in records)
+
+
+def instant(record: object, path: str, place: str) -> Instant:
+    """A record's number, RFC 3339 time or vector clock. Raises CannotCheck, naming `place`, if it has none.
+
+    A vector clock counts as the sum of its entries, which is larger than that of every clock before it.
+    """
+    value = lookup(record, path)
+    entries = list(value.values()) if isinstance(value, dict) else value
+    if isinstance(entries, list) and all(isinstance(entry, int) for entry in entries):
+        value = sum(entries)
+    if isinstance(value, int | float):
+        return value
+    if isinstance(value, str):
+        with suppress(ValueError):
+            return int(value) if value.isdecimal() else _seconds(value)
+    raise CannotCheck(f"{place}: has no number, RFC 3339 time or vector clock at {path!r}; correct order.field")
+
+
+def linear_extension(traces: Traces, seed: int | None = None) -> "array[int]":
+    """The indices of all events, each after everything that it depends on.
+
+    Raises CannotCheck, naming the events of a cycle, if there is one. No system can produce such traces, so the
+    instrumentation is wrong.
+    """
+    chains = _chains(traces)
+    emitted = bytearray(len(traces))
+    order = array("l")
+    append = order.append
+    causes, cause_first = traces.causes, traces.cause_first
+    draw = random.Random(seed)
+    while chains:
+        progress = False
+        if seed is not None:
+            draw.shuffle(chains)
+        for chain in chains:
+            begin, end = chain
+            index = begin
+            stop = end if seed is None else min(end, begin + (1 << draw.randint(0, STEPS_DOUBLED_MAX)))
+            while index < stop:
+                first, past = cause_first[index], cause_first[index + 1]
+                if first != past and not all(emitted[cause] for cause in causes[first:past]):
+                    break
+                emitted[index] = 1
+                append(index)
+                index += 1
+            progress = progress or index > begin
+            chain[0] = index
+        if not progress:
+            raise CannotCheck(_cycle(traces, chains, emitted))
+        if any(begin == end for begin, end in chains):
+            chains = [chain for chain in chains if chain[0] < chain[1]]
+    return order
+
+
+def _seconds(text: str) -> Decimal:
+    """A time since 1970, with the nanoseconds that datetime would drop."""
+    time, fraction = datetime.fromisoformat(text), _FRACTION.search(text)
+    whole = time.replace(microsecond=0, tzinfo=time.tzinfo or UTC).timestamp()
+    return int(whole) + Decimal(fraction[0] if fraction else time.microsecond / 1e6)
+
+
+def _earliest_first(traces: Traces, instants: Sequence[Instant], chains: list[list[int]]) -> "array[int]":
+    """The linear extension that always continues with the earliest event whose causes are out."""
+    emitted, order = bytearray(len(traces)), array("l")
+    ready: list[tuple[Instant, int, list[int]]] = []
+    waiting: dict[int, list[list[int]]] = {}
+    woken = chains
+    while True:
+        for chain in (chain for chain in woken if chain[0] < chain[1]):
+            missing = next((cause for cause in traces.causes_of(chain[0]) if not emitted[cause]), None)
+            if missing is None:
+                heapq.heappush(ready, (instants[chain[0]], traces.position(chain[0]), chain))
+            else:
+                waiting.setdefault(missing, []).append(chain)
+        if not ready:
+            break
+        *_, chain = heapq.heappop(ready)
+        order.append(chain[0])
+        emitted[chain[0]] = 1
+        woken = [chain, *waiting.pop(chain[0], [])]
+        chain[0] += 1
+    if waiting:
+        raise CannotCheck(_cycle(traces, [chain for chain in chains if chain[0] < chain[1]], emitted))
+    return order
+
+
+def _chains(traces: Traces) -> list[list[int]]:
+    """[first event, past its last] for each node: the files of its incarnations are adjacent."""
+    chains = []
+    for _, files in groupby(traces.files, key=lambda file: file.node):
+        own = list(files)
+        chains.append([own[0].first, own[-1].first + own[-1].count])
+    return chains
+
+
+def _cycle(traces: Traces, chains: list[list[int]], emitted: bytearray) -> str:
+    """Describe a cycle among the events that block progress: the next event of each node, and what it waits for."""
+    import networkx as nx  # imported here because it is slow to import, and a good run never needs it
+
+    graph: nx.DiGraph[int] = nx.DiGraph()
+    for index, _ in chains:
+        for cause in traces.causes_of(index):
+            if not emitted[cause]:
+                graph.add_edge(cause, index, why="causes")
+                before = next(begin for begin, end in chains if begin <= cause < end)
+                if before != cause:
+                    graph.add_edge(before, cause, why="is before, on the same node,")
+    lines = [
+        f"  {traces.id(before)} {graph.edges[before, after]['why']} {traces.id(after)} ({traces.place(after)})"
+        for before, after in nx.find_cycle(graph)
+    ]
+    return "the causes contradict the nodes' own order, so the instrumentation is wrong; a cycle:\n" + "\n".join(lines)

@@ -1,0 +1,52 @@
+# Six nodes that store bodies as 4+2 shards, on one machine: to look at, not to keep data in.
+#
+#   make image && docker compose --file examples/deploy/compose/six-nodes.yaml up --detach
+#   head -c 20M /dev/urandom | curl -T - http://127.0.0.1:8081/_/api/v1/blobs/videos/one
+#   docker compose --file examples/deploy/compose/six-nodes.yaml kill n1 n2
+#   curl -s http://127.0.0.1:8083/_/api/v1/blobs/videos/one | wc -c
+
+x-node: &node
+  image: amberio
+  environment:
+    AMBERIO_SECRET: ${AMBERIO_SECRET:-only-to-look-at-not-a-secret}
+  stop_grace_period: 20s  # limits.lame_duck_s and drain_s
+
+services:
+  n1:
+    <<: *node
+    command: ["--config", "/etc/amberio/config.yaml", "--node", "n1"]
+    ports: ["127.0.0.1:8081:8080"]
+    volumes: ["coded-n1:/disk", "./coded.yaml:/etc/amberio/config.yaml:ro"]
+  n2:
+    <<: *node
+    command: ["--config", "/etc/amberio/config.yaml", "--node", "n2"]
+    ports: ["127.0.0.1:8082:8080"]
+    volumes: ["coded-n2:/disk", "./coded.yaml:/etc/amberio/config.yaml:ro"]
+  n3:
+    <<: *node
+    command: ["--config", "/etc/amberio/config.yaml", "--node", "n3"]
+    ports: ["127.0.0.1:8083:8080"]
+    volumes: ["coded-n3:/disk", "./coded.yaml:/etc/amberio/config.yaml:ro"]
+  n4:
+    <<: *node
+    command: ["--config", "/etc/amberio/config.yaml", "--node", "n4"]
+    ports: ["127.0.0.1:8084:8080"]
+    volumes: ["coded-n4:/disk", "./coded.yaml:/etc/amberio/config.yaml:ro"]
+  n5:
+    <<: *node
+    command: ["--config", "/etc/amberio/config.yaml", "--node", "n5"]
+    ports: ["127.0.0.1:8085:8080"]
+    volumes: ["coded-n5:/disk", "./coded.yaml:/etc/amberio/config.yaml:ro"]
+  n6:
+    <<: *node
+    command: ["--config", "/etc/amberio/config.yaml", "--node", "n6"]
+    ports: ["127.0.0.1:8086:8080"]
+    volumes: ["coded-n6:/disk", "./coded.yaml:/etc/amberio/config.yaml:ro"]
+
+volumes:
+  coded-n1: {}
+  coded-n2: {}
+  coded-n3: {}
+  coded-n4: {}
+  coded-n5: {}
+  coded-n6: {}

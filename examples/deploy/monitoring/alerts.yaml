@@ -1,0 +1,203 @@
+# Alert rules for Prometheus; alerts-test.yaml tests each. They expect the nodes' job to be named amberio.
+# critical: requests fail, or data is at risk. warning: it can wait for working hours.
+groups:
+  - name: amberio
+    rules:
+      - alert: AmberioNodeDown
+        expr: up{job="amberio"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer."
+          description: Start it, or read its log. With one more node down, slots may lose their quorum.
+
+      - alert: AmberioNoQuorum
+        expr: amberio_slots_without_quorum > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot serve some slots."
+          description: Its /_ready names the nodes that it does not reach. Bring them back.
+
+      - alert: AmberioCopiesMissing
+        expr: amberio_objects_short_of_copies > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found objects with too few verified copies."
+          description: Start or replace the nodes that are down, and run `amberio heal`, which counts again.
+
+      - alert: AmberioStripesDamaged
+        expr: amberio_stripes_damaged > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found stripes that lack shards, and has not repaired them."
+          description: Start or replace the nodes and disks that are down or full; `amberio durability` shows what is at risk.
+
+      - alert: AmberioNodeNotServing
+        expr: amberio_check_failing{check="serving"} == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has been out of service for 30 minutes."
+          description: Its /_ready says why. If it was drained for maintenance, undrain it.
+
+      - alert: AmberioNodeRestarting
+        expr: changes(process_start_time_seconds{job="amberio"}[30m]) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps restarting."
+          description: Read the end of its log, and check its memory limit.
+
+      - alert: AmberioServerErrors
+        expr: >-
+          sum by (job, instance) (rate(amberio_http_request_seconds_count{operation!~"healthz|metrics",status=~"50[03]"}[5m]))
+          / sum by (job, instance) (rate(amberio_http_request_seconds_count{operation!~"healthz|metrics"}[5m])) > 0.05
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} fails more than 5% of its requests."
+          description: The S3 dashboard has the error codes. SlowDown means overload (docs/reference/overload.md).
+
+      - alert: AmberioEventLoopSlow
+        expr: rate(amberio_loop_delay_seconds_sum[5m]) / rate(amberio_loop_delay_seconds_count[5m]) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is short of CPU."
+          description: Spread the clients over more nodes, or give this one a core to itself.
+
+      - alert: AmberioFewFilesLeft
+        expr: process_open_fds{job="amberio"} / process_max_fds > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is running out of file descriptors."
+          description: Raise its ulimit -n, or lower limits.connections_max.
+
+      - alert: AmberioClockSkew
+        expr: abs(amberio_clock_behind_seconds) > 30
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is wrong."
+          description: Fix its time service. At 15 minutes, it refuses all signed requests.
+
+      - alert: AmberioBackgroundTaskFailing
+        expr: >-
+          increase(amberio_background_errors_total[2h]) > 1
+          and increase(amberio_background_looks_total[2h]) == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The task {{ $labels.task }} only fails on {{ $labels.instance }}."
+          description: The log has the reason, under the name of the task.
+
+      - alert: AmberioDiskFailed
+        expr: amberio_disk_up == 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Disk {{ $labels.disk }} of {{ $labels.instance }} has failed."
+          description: Replace it (docs/tutorial/cluster.md).
+
+      - alert: AmberioDiskFull
+        expr: amberio_disk_full == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Disk {{ $labels.disk }} of {{ $labels.instance }} takes no writes."
+          description: Delete objects, or enlarge its file system.
+
+      - alert: AmberioDiskFilling
+        expr: >-
+          amberio_disk_free_bytes / amberio_disk_size_bytes < 0.2
+          and predict_linear(amberio_disk_free_bytes[6h], 24 * 3600) < 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Disk {{ $labels.disk }} of {{ $labels.instance }} will be full within a day."
+          description: Delete objects, enlarge its file system, or lower archive.evict_above_bytes.
+
+      - alert: AmberioDiskSlow
+        expr: rate(amberio_commit_seconds_sum[5m]) / rate(amberio_commit_seconds_count[5m]) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Commits take more than 100 ms on {{ $labels.instance }}."
+          description: Look for a failing disk, or for another program that uses it.
+
+      - alert: AmberioCorruptionFound
+        expr: increase(amberio_parts_rotten_total[1h]) > 0 or increase(amberio_rotten_rows_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has read corrupt data from a disk."
+          description: It repairs that from other replicas. If it happens again, replace the disk (docs/internals/bit-rot.md).
+
+      - alert: AmberioDataNotRecovered
+        expr: amberio_registers_lost > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot recover corrupt objects."
+          description: Bring all other replicas back, or write the objects again (docs/internals/bit-rot.md).
+
+      - alert: AmberioArchiveDown
+        expr: amberio_archive_up == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not reach the archive."
+          description: Its /_/api/v1/archive has the error. Write-through fails, and write-back falls behind.
+
+      - alert: AmberioTargetLagging
+        expr: max without (instance) (amberio_undelivered_oldest_seconds) > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Notifications or replicas wait more than 15 minutes for the target {{ $labels.target }}."
+          description: The nodes' logs have the error. At s3.rules.backlog_max, writes to the bucket are refused.
+
+      - alert: AmberioArchiveLagging
+        expr: amberio_unshipped_oldest_seconds > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Writes on {{ $labels.instance }} wait more than 5 minutes for the archive."
+          description: At archive.lag_s_max, writes are refused. Check the bandwidth and archive.ships_at_once.
+
+      - alert: AmberioArchiveRefusesObjects
+        expr: amberio_set_aside > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has objects that are not in the archive."
+          description: Its /_/api/v1/archive names them, with the reason (docs/operate/archive.md).
+
+      - alert: AmberioMasterKeyMissing
+        expr: amberio_master_keys_missing > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} lacks a master key that the cluster uses."
+          description: Its log names the key. Add it to encryption.keys, and reload (docs/operate/encryption.md).
+
+      - alert: AmberioLogNotShipped
+        expr: amberio_storage_s3_shipping_lag_seconds > 600
+        labels: {severity: warning}
+        annotations:
+          summary: "Entries of the log have waited for over ten minutes to be shipped, as {{ $labels.instance }} sees it."
+          description: Writes stop when the log is full. See amberio log status, and the shipper's log (docs/operate/log-tier.md).
+
+      - alert: AmberioLogNotRestorable
+        expr: amberio_storage_restore_drill_problems > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The restore drill of {{ $labels.instance }} has found the log's archive incomplete."
+          description: amberio log drill names what is missing or corrupt (docs/operate/log-tier.md).
+
+      - alert: AmberioSoakFailed
+        expr: tracegen_runs_total{result="failed"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The soak test at {{ $labels.instance }} has found a run that is refused."
+          description: The run is kept in its --runs directory, and checker verify explains it.

@@ -1,1 +1,0 @@
-"""Encrypts and decrypts the bodies of objects, for every API (docs/encryption.md). Nodes only ever see ciphertext."""

@@ -1,1 +1,0 @@
-"""SelectObjectContent (docs/select.md). A node imports only `queries` and `request`; the rest runs in a worker."""

@@ -1,0 +1,231 @@
+"""The interface of every archive: what it promises, and what may be requested of it.
+
+An archive is external to the node, like everything behind the interfaces of `impl/environment.py`. S3 (`s3.py`) and a
+directory (`directory.py`) implement it, and `integration/archive/test_archive.py` tests that they do.
+
+An object has a key, a body, a content type and a little metadata, and is always replaced as a whole. Writes are atomic:
+a reader sees one object or the other, never a mixture. Reads and lists see every write that was acknowledged before
+them.
+"""
+
+import re
+from collections.abc import AsyncIterable, AsyncIterator, Mapping
+from dataclasses import dataclass
+from email.utils import format_datetime, parsedate_to_datetime
+from typing import Final, Protocol
+
+import msgspec
+
+from impl.errors import InvalidArgument
+
+KEY_BYTES_MAX: Final = 1024
+PAGE_MAX: Final = 1000
+"""The most objects in one page of a list."""
+DIGEST_NAME: Final = "amberio-sha256"
+"""The metadata name under which a bucket stores an object's SHA-256. Reserved: callers cannot use it."""
+METADATA_BYTES_MAX: Final = 2048 - len(DIGEST_NAME) - 64
+"""Names and values together; S3 has room for 2048 bytes."""
+CONTENT_TYPE: Final = "application/octet-stream"
+HEADERS: Final = ("content-encoding", "content-disposition", "content-language", "cache-control", "expires")
+"""The headers that an object may have besides its content type; S3 has a field for each."""
+HEADERS_BYTES_MAX: Final = 4096
+"""Their names and values together; S3 has room for 8 KiB of headers in a request."""
+
+Body = bytes | AsyncIterable[bytes]
+NO_METADATA: Final[Mapping[str, str]] = {}
+
+# stricter than HTTP: what every client and every store reads alike
+_NAME: Final = re.compile(r"[a-z0-9][a-z0-9._-]*")
+_VALUE: Final = re.compile(r"(?:[\x21-\x7e](?:[\x20-\x7e]*[\x21-\x7e])?)?")
+_DIGEST: Final = re.compile(r"[0-9a-f]{64}")
+
+
+class Listed(msgspec.Struct, frozen=True):
+    """An object in a list. `etag` is opaque and without quotes; the same bytes may have the same etag again.
+
+    `modified_at_ms` is from the archive's clock; some archives only have whole seconds.
+    """
+
+    key: str
+    size_bytes: int
+    etag: str
+    modified_at_ms: int
+
+
+class Page(msgspec.Struct, frozen=True):
+    """Objects in the byte order of their keys. `next_token` fetches the next page; None on the last one."""
+
+    objects: tuple[Listed, ...]
+    next_token: str | None
+
+
+class Archived(msgspec.Struct, frozen=True):
+    """What an archive knows about an object besides its bytes.
+
+    `sha256` is the lower-case hex digest of the whole body. It is None for objects that others wrote, and for large
+    ones that were written without a digest.
+    """
+
+    key: str
+    size_bytes: int
+    etag: str
+    modified_at_ms: int
+    content_type: str
+    metadata: dict[str, str]
+    sha256: str | None
+    headers: dict[str, str] = {}
+
+
+@dataclass(frozen=True)
+class Fetched:
+    """An object, or its bytes from `start` to `stop` (exclusive). `chunks` can be iterated once; no connection is held
+    between chunks.
+
+    Iterating raises the errors of `Archive.get`, ArchiveChanged if the object has since been replaced or deleted, and
+    ArchiveCorrupted in place of the last chunk if a whole body does not match its digest. So the bytes are only
+    verified once the iteration has ended.
+    """
+
+    about: Archived
+    start: int
+    stop: int
+    chunks: AsyncIterator[bytes]
+
+
+class Archive(Protocol):
+    """A bucket. Memory per call is bounded by the part size, whatever the object's size.
+
+    Every call may raise:
+    - ArchiveUnavailable: no answer, or the archive failed. Retry later. **A write that raised this may have happened,
+      or may still happen**, as only its answer may have been lost. The same holds for a cancelled write.
+    - ArchiveThrottled: the archive asked us to slow down, or too many requests are queued here. Nothing was done.
+    - ArchiveRefused: bad credentials, no such bucket, no space. Nothing was done; an operator must act.
+    - InvalidArgument: a key, range or metadata that no archive accepts. Nothing was done.
+    """
+
+    async def put(
+        self,
+        key: str,
+        body: Body,
+        *,
+        content_type: str = CONTENT_TYPE,
+        metadata: Mapping[str, str] = NO_METADATA,
+        headers: Mapping[str, str] = NO_METADATA,
+        sha256: str | None = None,
+        size_bytes: int | None = None,
+        if_match: str | None = None,
+        if_absent: bool = False,
+    ) -> str:
+        """Create or replace an object, and return its etag. The object is durable on return.
+
+        `sha256` is the lower-case hex digest of the whole body: the body is checked against it, and it is stored with
+        the object. A large body (more than one part) without a digest is stored without one, as S3 wants metadata
+        before the bytes. `size_bytes` is checked too, and allows larger parts for huge bodies: S3 takes at most ten
+        thousand parts. Metadata names are lower-case, values printable ASCII (`check_metadata`); `headers` are some of
+        HEADERS.
+
+        `if_match` and `if_absent` make the write conditional on the object's etag, or on there being no object, so that
+        two writers of one key do not overwrite each other. Raises ArchiveChanged if the condition does not hold,
+        ArchiveCorrupted or BodyCutShort if the body does not match its digest or size, TooLarge, and whatever reading
+        `body` raises; nothing was written then. If an answer was lost and the retry finds its own object,
+        ArchiveUnavailable is raised: call `head` to find out.
+        """
+        ...
+
+    async def get(self, key: str, start: int = 0, stop: int | None = None, *, if_match: str | None = None) -> Fetched:
+        """Get an object, or its bytes from `start` to `stop` (exclusive; may be beyond the end).
+
+        A whole body is checked against its SHA-256 if the archive has one; a range only against its length. Raises
+        NotInArchive, RangeNotSatisfiable if `start` is beyond the object, ArchiveChanged if the etag differs,
+        ArchiveCorrupted.
+        """
+        ...
+
+    async def head(self, key: str) -> Archived:
+        """What is known of an object besides its bytes; raises NotInArchive."""
+        ...
+
+    async def delete(self, key: str, *, if_match: str | None = None) -> None:
+        """Delete an object, or do nothing if there is none; with `if_match` raises ArchiveChanged then too."""
+        ...
+
+    async def list(self, prefix: str = "", token: str | None = None, limit: int = PAGE_MAX) -> Page:
+        """A page of the objects whose keys begin with `prefix`; the first, or that at the `next_token` of another.
+
+        Tokens do not expire: a list may be resumed after a restart. Objects written during a list may or may not be in
+        it.
+        """
+        ...
+
+    async def close(self) -> None:
+        """Wait for requests in flight, then release all resources."""
+        ...
+
+
+def check_key(key: str) -> None:
+    """Raises InvalidArgument if the key is empty, longer than KEY_BYTES_MAX bytes, or not UTF-8."""
+    try:
+        size_bytes = len(key.encode())
+    except UnicodeEncodeError:
+        raise InvalidArgument(f"the archive key {key!r} is not valid UTF-8") from None
+    if not 0 < size_bytes <= KEY_BYTES_MAX:
+        raise InvalidArgument(f"the archive key has {size_bytes} bytes; 1 to {KEY_BYTES_MAX} are allowed")
+
+
+def check_metadata(content_type: str, metadata: Mapping[str, str]) -> None:
+    """Raises InvalidArgument for metadata that some S3 clients would not return unchanged.
+
+    Names consist of a-z, 0-9, `.`, `_` and `-`; values are printable ASCII without leading or trailing spaces. Callers
+    must encode any other text.
+    """
+    if not content_type or not _VALUE.fullmatch(content_type):
+        raise InvalidArgument(f"the content type {content_type!r} is not printable ASCII; use one such as text/plain")
+    for name, value in metadata.items():
+        if not _NAME.fullmatch(name) or name == DIGEST_NAME:
+            raise InvalidArgument(f"the metadata name {name!r} is taken, or is not of a-z, 0-9 and ._-")
+        if not _VALUE.fullmatch(value):
+            raise InvalidArgument(f"the metadata {name!r} has the value {value!r}; use printable ASCII, trimmed")
+    size_bytes = sum(len(name) + len(value) for name, value in metadata.items())
+    if size_bytes > METADATA_BYTES_MAX:
+        raise InvalidArgument(f"the metadata has {size_bytes} bytes; at most {METADATA_BYTES_MAX} are allowed")
+
+
+def check_headers(headers: Mapping[str, str]) -> None:
+    """Raises InvalidArgument for headers that some S3 clients would not return unchanged."""
+    for name, value in headers.items():
+        if name not in HEADERS:
+            raise InvalidArgument(f"an archive keeps no header {name!r}; use one of {', '.join(HEADERS)}")
+        if not value or not _VALUE.fullmatch(value):
+            raise InvalidArgument(f"the header {name} has the value {value!r}; use printable ASCII, trimmed")
+        if name == "expires" and not _is_http_date(value):
+            raise InvalidArgument(f"the header expires has the value {value!r}; use a date as HTTP has it")
+    size_bytes = sum(len(name) + len(value) for name, value in headers.items())
+    if size_bytes > HEADERS_BYTES_MAX:
+        raise InvalidArgument(f"the headers have {size_bytes} bytes; at most {HEADERS_BYTES_MAX} are allowed")
+
+
+def _is_http_date(value: str) -> bool:
+    try:
+        return format_datetime(parsedate_to_datetime(value), usegmt=True) == value
+    except (ValueError, OverflowError):
+        return False
+
+
+def check_digest(sha256: str | None) -> None:
+    """Raises InvalidArgument unless this is a SHA-256 in lower-case hex."""
+    if sha256 is not None and not _DIGEST.fullmatch(sha256):
+        raise InvalidArgument(f"{sha256!r} is not a SHA-256 in lower-case hex")
+
+
+def check_range(start: int, stop: int | None) -> None:
+    """Raises InvalidArgument for a range that is empty for every object."""
+    if start < 0 or (stop is not None and stop <= start):
+        raise InvalidArgument(f"there are no bytes from {start} to {stop}; the second is exclusive")
+
+
+def check_page(token: str | None, limit: int) -> None:
+    """Raises InvalidArgument for a token or page size that no archive accepts."""
+    if not 1 <= limit <= PAGE_MAX:
+        raise InvalidArgument(f"a page of {limit} objects; 1 to {PAGE_MAX} are allowed")
+    if token is not None:
+        check_key(token)

@@ -1,0 +1,229 @@
+"""Accepts the links that other nodes dial: who may open one, which are open, and what uninitialised nodes may ask.
+
+An uninitialised node does not know yet which life it is in (impl/node/startup/bootstrap.py). It runs only this part of the
+server, and admits only other uninitialised nodes. Initialised nodes answer the same requests.
+"""
+
+import asyncio
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass
+from typing import Final, Protocol
+
+import structlog
+
+from impl.cluster import wire
+from impl.cluster.endpoint import Endpoint
+from impl.cluster.handshake import Greeting, LinkRefused, Seals, greet, refusal
+from impl.cluster.link import Link
+from impl.cluster.wire import Frame, Kind
+from impl.errors import AmberioError
+
+CONFIRM_S: Final = 5.0
+"""How long a dialler may take to prove that it has the session's key; it may first have to record our life durably."""
+OPENING_MAX: Final = 256
+"""Links that may be opening at once. Beyond that the oldest is dropped, as it is most likely a replayed greeting."""
+
+log = structlog.get_logger(__name__)
+
+
+class Upgraded(Protocol):
+    """The HTTP request that asked for the upgrade."""
+
+    @property
+    def method(self) -> str: ...
+    @property
+    def path(self) -> str: ...
+    @property
+    def headers(self) -> Mapping[bytes, bytes]: ...
+
+
+@dataclass(frozen=True)
+class Dialler:
+    """The node that opened a link; `life` is 0 if it is uninitialised."""
+
+    node: str
+    channel: str
+    life: int
+
+
+class Door:
+    """Takes over upgraded connections.
+
+    Only `members`, the other nodes of the cluster, are admitted. `on_frame` gets the frames of initialised nodes; None
+    means that this node is uninitialised. `on_dialled` is called with the node of each new link, except for links from
+    uninitialised nodes to an initialised one.
+    """
+
+    def __init__(
+        self,
+        endpoint: Endpoint,
+        members: Collection[str],
+        on_frame: Callable[[Link, Frame], None] | None,
+        on_dialled: Callable[[str], None],
+    ) -> None:
+        self._endpoint = endpoint
+        self._lives = endpoint.lives
+        self._refusals = endpoint.refusals
+        self._members = members
+        self._on_frame = on_frame or self.answer_uninitialised
+        self._is_uninitialised = on_frame is None
+        self._on_dialled = on_dialled
+        self._links: dict[Link, Dialler] = {}
+        self._opening: dict[asyncio.Task[None], None] = {}
+
+    def upgrade(self, request: Upgraded, transport: asyncio.Transport, leftover: bytes) -> None:
+        """Take the connection over. A node that is refused gets the reason, and changes no state here."""
+        try:
+            secret, identity, nonce = self._endpoint.secret, self._endpoint.identity, self._endpoint.random.token()
+            epoch, epochs = self._endpoint.epoch, self._endpoint.epochs
+            # one that was removed must be able to learn of that
+            members = epochs.current.nodes() if epochs is not None and epoch else self._members
+            greeting = greet(secret, identity, self._lives.own, nonce, members, request.headers, epoch=epoch)
+            dialler = self._dialler(greeting)
+        except LinkRefused as refused:
+            self._refusals.add("refused a link", _address(transport), refused)
+            transport.write(refusal(refused))
+            transport.close()
+            return
+        confirming = _Confirming(greeting.seals, transport)
+        transport.set_protocol(confirming)
+        transport.write(greeting.answer)
+        if leftover:
+            confirming.data_received(leftover)
+        if len(self._opening) >= OPENING_MAX:
+            next(iter(self._opening)).cancel()
+        task = asyncio.get_running_loop().create_task(self._open_once_confirmed(dialler, confirming, transport))
+        self._opening[task] = None
+        task.add_done_callback(self._opening.pop)
+
+    def dialler(self, link: Link) -> Dialler | None:
+        """The node that opened this link; None if the link is gone."""
+        return self._links.get(link)
+
+    def hang_up_on_earlier(self, node: str, life: int) -> None:
+        """Close the links that a node opened in earlier lives."""
+        for link, dialler in tuple(self._links.items()):
+            if dialler.node == node and dialler.life < life:
+                link.close(f"it is of life {dialler.life}, and {node} is in its life {life}")
+
+    def report_marks(self) -> None:
+        """Report how far this node's disks have come to all nodes that count its votes, ahead of those (marks.py)."""
+        pulse = self._endpoint.liveness.pulse()
+        for link, dialler in self._links.items():
+            if dialler.channel == "control":
+                link.send(Kind.PONG, 0, pulse)
+
+    def close(self, reason: str = "this node stops") -> None:
+        """Close all links."""
+        for link in tuple(self._links):
+            link.close(reason)
+        for task in self._opening:
+            task.cancel()
+
+    def answer_uninitialised(self, link: Link, received: Frame) -> None:
+        """Answer the requests that an uninitialised node may send."""
+        kind, request_id, payload, _ = received
+        if kind is Kind.PING:  # ignore its view of the cluster: it does not serve
+            link.send(Kind.PONG, request_id, self._endpoint.liveness.pulse())
+        elif kind is Kind.ASK_LIFE:
+            node = wire.decode_ask_life(payload).node
+            life = wire.Life(
+                self._lives.of(node), dict(self._endpoint.liveness.marks_of(node)), not self._is_uninitialised
+            )
+            link.send(Kind.LIFE, request_id, wire.encode(life))
+        else:
+            raise wire.BadFrame(f"a {kind.name} of an uninitialised node")
+
+    def _dialler(self, greeting: Greeting) -> Dialler:
+        hello = greeting.hello
+        self._lives.admit(hello.sender, hello.life)
+        if hello.life and (self._is_uninitialised or not self._lives.own):
+            raise LinkRefused(
+                "starting",
+                "this node is asking the others whether its disk is new; until it knows, it serves no requests",
+            )
+        return Dialler(hello.sender, hello.channel, hello.life)
+
+    async def _open_once_confirmed(
+        self, dialler: Dialler, confirming: "_Confirming", transport: asyncio.Transport
+    ) -> None:
+        """Open the link once the dialler has proved that its greeting is not a replay.
+
+        Until then the greeting has no effect.
+        """
+        try:
+            async with asyncio.timeout(CONFIRM_S):
+                await confirming.done
+            if self._lives.must_record(dialler.node, dialler.life):
+                transport.pause_reading()
+                await self._lives.learn(dialler.node, dialler.life)
+                transport.resume_reading()
+            self._lives.admit(dialler.node, dialler.life)
+        except TimeoutError:
+            silence = LinkRefused(
+                "silence", f"it greeted as {dialler.node} and did not show that it has the session's key"
+            )
+            self._refusals.add("refused a link", _address(transport), silence)
+        except LinkRefused as refused:
+            self._refusals.add("refused a link", _address(transport), refused)
+        except AmberioError as error:
+            log.warning("refused a link", peer=dialler.node, text=str(error))
+        else:
+            if not transport.is_closing():
+                self._open(dialler, confirming, transport)
+        finally:
+            if confirming.done.done() and not confirming.done.cancelled():
+                confirming.done.exception()  # mark the error as retrieved, even if nobody awaits it
+            if transport.get_protocol() is confirming:
+                transport.abort()
+
+    def _open(self, dialler: Dialler, confirming: "_Confirming", transport: asyncio.Transport) -> None:
+        on_frame = self._on_frame if dialler.life else self.answer_uninitialised
+        link = Link(self._endpoint, on_frame, self._lost, confirming.seals)
+        # a node keeps one connection for each channel, so an earlier one is half open, and nothing else would close it
+        for earlier, kept in tuple(self._links.items()):
+            if (kept.node, kept.channel) == (dialler.node, dialler.channel):
+                earlier.close("the node has dialled anew")
+        self._links[link] = dialler
+        transport.set_protocol(link)
+        link.opened(transport, confirming.leftover)
+        if dialler.life or not self._lives.own:
+            self._on_dialled(dialler.node)
+
+    def _lost(self, link: Link, reason: str) -> None:
+        self._links.pop(link, None)
+
+
+class _Confirming(asyncio.Protocol):
+    """A connection after the dialler's greeting. `done` resolves once the dialler has sealed an empty record.
+
+    `leftover` has the bytes that came after that record.
+    """
+
+    def __init__(self, seals: Seals, transport: asyncio.Transport) -> None:
+        self.seals = seals
+        self.done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self.leftover = b""
+        self._transport = transport
+
+    def data_received(self, data: bytes) -> None:
+        self.leftover += data
+        if self.done.done() or len(self.leftover) < wire.RECORD.size:
+            return
+        length, tag = wire.RECORD.unpack_from(self.leftover)
+        self.leftover = self.leftover[wire.RECORD.size :]
+        if length == 0 and self.seals.receiving.fits(tag, b""):
+            self.done.set_result(None)
+        else:
+            self.done.set_exception(
+                LinkRefused("forged", "it does not have the session's key: its greeting was recorded")
+            )
+
+    def connection_lost(self, error: Exception | None) -> None:
+        if not self.done.done():
+            self.done.set_exception(LinkRefused("silence", "it closed the connection right after its greeting"))
+
+
+def _address(transport: asyncio.Transport) -> str:
+    address = transport.get_extra_info("peername")
+    return str(address[0]) if isinstance(address, tuple) else "unknown"

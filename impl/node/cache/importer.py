@@ -1,0 +1,249 @@
+"""Imports the objects that were in the archive's bucket before this cluster: page by page, bodies only when read.
+
+Each object becomes a head that refers to its body in the archive. It is written only if its path was never written, so
+it does no harm if two nodes import, or one imports twice. Progress is kept in a register of the cluster, so any node
+can continue. Until the import is done, a path that is not found is looked up in the archive.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final, Protocol
+
+import msgspec
+import structlog
+
+from impl.archive import encrypted, labels
+from impl.archive.interface import Archived, Listed
+from impl.archive.settings import ScanSettings
+from impl.background import BackgroundTask
+from impl.environment import Clock
+from impl.errors import AmberioError, NotInArchive
+from impl.model import SYSTEM_START, Head, PathError, normalise_path
+from impl.node.cache.tier import Tier
+from impl.node.coordinator.coordinator import Coordinator
+from impl.node.coordinator.reader import Reader
+from impl.node.topology import Topology
+from impl.protocol.change import Change, Condition
+
+PROGRESS_PATH: Final = SYSTEM_START + "import"
+AT_ONCE: Final = 16
+"""Objects of a page that are imported concurrently."""
+AGAIN_S: Final = 2.0
+NAMED_MAX: Final = 20
+"""Skipped keys that are listed for operators; their list must fit into a register."""
+NEVER_WRITTEN: Final = Condition("generation_is", generation=0)
+
+log = structlog.get_logger(__name__)
+
+
+class LeftOut(msgspec.Struct, frozen=True):
+    """A key of the archive that no API can address, and why."""
+
+    key: str
+    reason: str
+
+
+class Progress(msgspec.Struct, frozen=True):
+    """Progress of the import: the archive's token for the next page, and the objects imported and skipped so far.
+
+    `named` lists the first skipped keys, with reasons; the log has them all.
+    """
+
+    token: str | None = None
+    imported: int = 0
+    left_out: int = 0
+    is_done: bool = False
+    named: tuple[LeftOut, ...] = ()
+
+
+class Liveness(Protocol):
+    def first_live(self, nodes: Sequence[str]) -> str | None: ...
+
+
+OnBucket = Callable[[str], Awaitable[bool]]
+
+
+async def no_bucket(name: str) -> bool:
+    """Default callback: no buckets are created yet, but they may be later, so their objects are imported."""
+    return True
+
+
+class Importer:
+    """The import, as one node runs it or waits for it."""
+
+    def __init__(
+        self,
+        topology: Topology,
+        tier: Tier,
+        reader: Reader,
+        coordinator: Coordinator,
+        *,
+        scan: ScanSettings,
+        liveness: Liveness,
+        clock: Clock,
+        reserved: tuple[str, ...] = (),
+    ) -> None:
+        """Keys with a `reserved` prefix are not objects, but the log tier's own files."""
+        self._reserved = reserved
+        self._node_id = topology.node_id
+        self._locate = topology.locate
+        self._settings = tier.settings
+        self._scan = scan
+        self._archive = tier.archive
+        self._reader = reader
+        self._coordinator = coordinator
+        self._liveness = liveness
+        self._clock = clock
+        self._limit = asyncio.Semaphore(AT_ONCE)
+        self.task = BackgroundTask("import", self._look, self._rest, rests_first=False)
+        self._buckets: dict[str, bool] = {}
+        self.progress = Progress(is_done=not scan.enabled)
+        self.trouble: str | None = None
+        """Why the last attempt of this node to import a page failed."""
+        self._on_bucket: OnBucket = no_bucket
+
+    def start(self, on_bucket: OnBucket) -> None:
+        """Start importing, or waiting until another node has done it.
+
+        `on_bucket` is called with the first segment of a path before anything below it is imported. It returns whether
+        that names a bucket, which exists from then on; if so, the rest may be any key that S3 allows.
+        """
+        self._on_bucket = on_bucket
+        if not self.progress.is_done:
+            self.task.start()
+
+    async def close(self) -> None:
+        """Stop; the import resumes from the last page."""
+        await self.task.close()
+
+    async def look_for(self, path: str) -> Head | None:
+        """The head of a path, imported now if the import has not reached it yet. Raises what Archive does."""
+        was_done = self.progress.is_done  # before the read, which may miss what the last page imports
+        head = await self._reader.head(path)
+        if head is not None or was_done or path.startswith(SYSTEM_START):
+            return head
+        if not self._settings.can_hold(path):
+            return None
+        try:
+            about = await self._archive.head(self._settings.key_of(path))
+        except NotInArchive:
+            pass  # it may have been imported and deleted since the read
+        else:
+            await self._import(path, about)
+        return await self._reader.head(path)
+
+    async def may_import(self, prefix: str) -> bool:
+        """Whether the import is unfinished, and the archive has an object with this prefix. Raises ArchiveError."""
+        if self.progress.is_done:
+            return False
+        return bool((await self._archive.list(self._settings.key_of(prefix), None, 1)).objects)
+
+    async def _look(self) -> None:
+        """Import page after page while this node is responsible, from the recorded progress. Raises AmberioError."""
+        while not self.progress.is_done:
+            head = await self._reader.head(PROGRESS_PATH)
+            if head is not None and head.body is not None:
+                self.progress = msgspec.json.decode(head.body, type=Progress)
+            group = self._locate(PROGRESS_PATH)[1]
+            if self.progress.is_done:
+                break
+            if self._liveness.first_live(group.nodes) != self._node_id:
+                self.trouble = None
+                return
+            try:
+                await self._import_page(0 if head is None else head.generation)
+            except AmberioError as error:
+                self.trouble = str(error)
+                raise
+            self.trouble = None
+        log.info("imported", objects=self.progress.imported, left_out=self.progress.left_out)
+
+    async def _rest(self) -> None:
+        if self.progress.is_done:
+            await asyncio.get_running_loop().create_future()  # forever: there is nothing left to import
+        await self._clock.sleep(AGAIN_S)
+
+    async def _import_page(self, generation: int) -> None:
+        """Import the next page, then record the progress. If two nodes do so at once, its objects count once."""
+        page = await self._archive.list(self._settings.key_prefix, self.progress.token, self._scan.page_size)
+        imported, left_out = 0, list[LeftOut]()
+        for done in await asyncio.gather(*map(self._import_listed, page.objects), return_exceptions=True):
+            if isinstance(done, BaseException):
+                raise done
+            if isinstance(done, LeftOut):
+                left_out.append(done)
+            imported += done is True
+        progress = Progress(
+            page.next_token,
+            self.progress.imported + imported,
+            self.progress.left_out + len(left_out),
+            page.next_token is None,
+            (*self.progress.named, *left_out)[:NAMED_MAX],
+        )
+        body = msgspec.json.encode(progress)
+        change = Change(
+            operation="put",
+            write_id=f"import-{self._node_id}-{generation}",
+            condition=Condition("generation_is", generation=generation),
+            etag=f"{progress.imported}",
+            size_bytes=len(body),
+            content_type="application/json",
+            updated_at_ms=self._clock.now_ms(),
+            body=body,
+        )
+        chosen = await self._coordinator.run(PROGRESS_PATH, change)
+        if chosen.outcome == "applied":
+            self.progress = progress
+            log.info("imported a page", objects=progress.imported, left_out=progress.left_out)
+
+    async def _import_listed(self, listed: Listed) -> bool | LeftOut:
+        """Import one listed object; False if it no longer exists, or is reserved."""
+        path = listed.key.removeprefix(self._settings.key_prefix)
+        if path.startswith(self._reserved):
+            return False
+        reason = await self._why_not(path)
+        if reason is not None:
+            log.warning("not imported", key=listed.key, reason=reason)
+            return LeftOut(listed.key, reason)
+        async with self._limit:
+            try:
+                about = await self._archive.head(listed.key)
+            except NotInArchive:
+                return False
+            await self._import(path, about)
+        return True
+
+    async def _why_not(self, path: str) -> str | None:
+        """Why no client could address an object at this path; None if S3 or the native API can."""
+        bucket, _, key = path.partition("/")
+        if bucket and key and await self._is_bucket(bucket):
+            return None
+        try:
+            usual = normalise_path(path)
+        except PathError as error:
+            return f"{bucket!r} is no name of a bucket, and {error}"
+        return None if usual == path else f"{bucket!r} is no name of a bucket, and the native API spells it {usual!r}"
+
+    async def _is_bucket(self, name: str) -> bool:
+        if name not in self._buckets:
+            self._buckets[name] = await self._on_bucket(name)
+        return self._buckets[name]
+
+    async def _import(self, path: str, about: Archived) -> None:
+        """Write the head of an object, if its path was never written."""
+        bucket, slash, _ = path.partition("/")
+        if slash:
+            await self._is_bucket(bucket)
+        seen = await encrypted.imported(self._archive, self._settings.key_of(path), about)
+        change = Change(
+            operation="put",
+            write_id=f"import-{about.etag}",
+            condition=NEVER_WRITTEN,
+            etag=seen.etag,
+            size_bytes=seen.size_bytes,
+            content_type=about.content_type,
+            updated_at_ms=about.modified_at_ms,
+            attributes=(*labels.attributes(about), *seen.attributes),
+            is_imported=True,
+        )
+        await self._coordinator.run(path, change)

@@ -1,0 +1,56 @@
+"""Tracks whether the archive answers: probes it at the start until it does, and again after a failure.
+
+A node starts and serves without its archive. Writes wait on disk, and only bodies that no disk has cannot be read.
+"""
+
+from typing import Final
+
+import structlog
+
+from impl.archive.settings import ArchiveSettings
+from impl.errors import ArchiveError
+from impl.node.cache.tier import Tier
+from impl.storage.interface import Counters
+
+EVERY_S: Final = 5.0
+
+log = structlog.get_logger(__name__)
+
+
+def key_of(settings: ArchiveSettings) -> str:
+    """The key under which a node remembers that this archive has answered before."""
+    return f"archive {settings.directory or ''}"
+
+
+class Reach:
+    """Whether the archive is reachable; `trouble` says why it does not answer, None if it does."""
+
+    def __init__(self, tier: Tier, store: Counters, was_there: bool) -> None:
+        self._settings = tier.settings
+        self._archive = tier.archive
+        self._store = store
+        self._was_there = was_there
+        self._has_answered = False
+        self.trouble: str | None = None
+
+    async def look(self) -> None:
+        """Probe the archive, unless it has answered and nothing failed since. Raises DiskFull, InternalError."""
+        if self._has_answered and self.trouble is None:
+            return
+        try:
+            await self._archive.list(self._settings.key_prefix, None, 1)
+        except ArchiveError as error:
+            self.failed(error)
+            return
+        if self.trouble is not None:
+            log.info("the archive answers again")
+        self._has_answered, self.trouble = True, None
+        if not self._was_there:
+            await self._store.remember(key_of(self._settings), 1)
+            self._was_there = True
+
+    def failed(self, error: ArchiveError) -> None:
+        """Record that a request got no answer, or that the archive refuses all requests."""
+        if self.trouble is None:
+            log.error("the archive does not answer; writes wait for it on the disks", reason=str(error))
+        self.trouble = str(error)

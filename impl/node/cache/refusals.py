@@ -1,0 +1,176 @@
+"""Sets aside heads that the archive refuses while it takes others, so that they do not block the queue.
+
+Heads that are set aside do not count as lag: a write that can never be shipped must not stop all others. They stay on
+the disks of their replicas and are retried every `archive.refused_again_s`. The next write to such a path is shipped as
+usual. Operators may retry one themselves (`retry`), or decide that the archive can do without it (`drop`).
+
+An error does not always show whether one object or the whole archive is at fault (`impl/archive/failures.py`). A probe
+does: a write with a condition that never holds. Only an archive that takes writes refuses it because of its condition.
+"""
+
+from functools import partial
+from typing import Final
+
+import structlog
+
+from impl.cluster.liveness import Liveness
+from impl.cluster.peers import Peers
+from impl.environment import Clock
+from impl.errors import (
+    AmberioError,
+    ArchiveChanged,
+    ArchiveError,
+    ArchiveRefused,
+    ArchiveThrottled,
+    DiskFailed,
+    DiskFull,
+    InternalError,
+    NeverWritten,
+    NoQuorum,
+    NotReady,
+    ObjectRefused,
+    Overloaded,
+    PeerError,
+)
+from impl.model import SetAside
+from impl.node.cache.shipper import Shipped, Shipper
+from impl.node.cache.tier import Tier
+from impl.node.topology import Topology
+from impl.protocol.messages import Refused
+from impl.protocol.tiering import on_set_aside
+from impl.storage.interface import ArchiveQueue
+
+OF_THE_CLUSTER: Final = (NoQuorum, NotReady, Overloaded, PeerError, DiskFull, DiskFailed, InternalError)
+"""Errors of this cluster that prevent a shipment; the archive is not at fault."""
+FAILURES_MAX: Final = 5
+"""How many times in a row shipping a head may fail for a transient reason, while the archive takes writes."""
+WATCHED_MAX: Final = 10_000
+"""Limit on the paths whose failures are counted."""
+REASON_CHARS_MAX: Final = 500
+PAGE: Final = 256
+PROBE: Final = ".amberio-probe"
+"""The key of the probe. No object has this name, and none is ever written, as the condition does not hold."""
+NEVER: Final = "no object has this etag"
+
+log = structlog.get_logger(__name__)
+
+
+class Refusals:
+    """Decides what one node sets aside, and retries or drops it."""
+
+    def __init__(
+        self,
+        topology: Topology,
+        tier: Tier,
+        store: ArchiveQueue,
+        shipper: Shipper,
+        peers: Peers,
+        *,
+        liveness: Liveness,
+        clock: Clock,
+    ) -> None:
+        self._node_id = topology.node_id
+        self._locate = topology.locate
+        self._settings = tier.settings
+        self._archive = tier.archive
+        self._store = store
+        self._shipper = shipper
+        self._peers = peers
+        self._liveness = liveness
+        self._clock = clock
+        self._failures: dict[str, int] = {}
+
+    async def refused(self, path: str, generation: int, error: Exception) -> bool:
+        """A head was not shipped. If waiting will not help, set it aside, and return True. Raises as `set_aside`."""
+        if not await self._is_for_good(path, error):
+            return False
+        reason = str(error) if isinstance(error, AmberioError) else f"an unexpected error: {error!r}"
+        if await self.set_aside(path, generation, reason):
+            log.warning("set aside: the archive does not take it", path=path, reason=reason)
+        return True
+
+    async def _is_for_good(self, path: str, error: Exception) -> bool:
+        if isinstance(error, (*OF_THE_CLUSTER, ArchiveThrottled)):
+            return False
+        if isinstance(error, ObjectRefused) or not isinstance(error, ArchiveError):
+            return True
+        if not await self._takes_writes():
+            self._failures.clear()
+            return False
+        if len(self._failures) >= WATCHED_MAX:
+            self._failures.clear()
+        self._failures[path] = self._failures.get(path, 0) + 1
+        return isinstance(error, ArchiveRefused) or self._failures[path] >= FAILURES_MAX
+
+    async def _takes_writes(self) -> bool:
+        try:
+            await self._archive.put(self._settings.key_prefix + PROBE, b"", if_match=NEVER)
+        except ArchiveChanged:
+            return True
+        except ArchiveError:
+            return False
+        return True
+
+    def shipped(self, path: str) -> None:
+        """Forget the failures of a path: the archive has taken it."""
+        self._failures.pop(path, None)
+
+    async def set_aside(self, path: str, generation: int, reason: str, is_dropped: bool = False) -> bool:
+        """Stop waiting for this head to be shipped, here and on the other replicas; False if there is a newer one.
+
+        Raises DiskFull, DiskFailed, Overloaded, InternalError.
+        """
+        self._failures.pop(path, None)
+        why = SetAside(reason[:REASON_CHARS_MAX], self._clock.now_ms(), is_dropped)
+        slot, group = self._locate(path)
+        committed = await self._store.apply(path, slot, partial(on_set_aside, generation=generation, why=why))
+        if committed.taken:
+            others = [node for node in group.nodes if node != self._node_id]
+            self._peers.report_refused(others, Refused(path, generation, why))
+        return committed.taken
+
+    async def named(self, after: str, limit: int) -> list[tuple[str, SetAside]]:
+        """The next `limit` paths that are set aside here, and why."""
+        return await self._store.set_aside(after, limit)
+
+    async def retry(self, path: str) -> Shipped:
+        """Ship a path now. Raises what Shipper does, and NeverWritten."""
+        shipped = await self._shipper.ship(path)
+        if shipped is None or not shipped.generation:
+            raise NeverWritten(f"{path!r} was never written")
+        return shipped
+
+    async def drop(self, path: str) -> int:
+        """Give up archiving a path's head for good; returns its generation.
+
+        Raises NeverWritten if it is not set aside here, and what `set_aside` does.
+        """
+        register = await self._store.read(path)
+        if register.set_aside is None:
+            raise NeverWritten(f"{path!r} is not set aside on this node; GET /_/api/v1/archive names what is")
+        await self.set_aside(path, register.generation, register.set_aside.reason, is_dropped=True)
+        return register.generation
+
+    async def retry_due(self) -> None:
+        """Retry all that this node has to ship, until the archive is in trouble. Raises InternalError."""
+        after = ""
+        while page := await self._store.set_aside(after, PAGE):
+            for path, why in page:
+                is_ours = self._liveness.first_live(self._locate(path)[1].nodes) == self._node_id
+                if is_ours and not why.is_dropped and not await self._is_over(path):
+                    return
+            after = page[-1][0]
+
+    async def _is_over(self, path: str) -> bool:
+        """Retry a path that was set aside. False if the archive or the cluster is in trouble, so others must wait."""
+        try:
+            await self._shipper.ship(path)
+        except ArchiveError as error:
+            return isinstance(error, ObjectRefused) or await self._takes_writes()
+        except AmberioError as error:
+            return not isinstance(error, OF_THE_CLUSTER)
+        except Exception:  # that may be why it was set aside, and must not block the paths after it
+            log.exception("not shipped", path=path)
+            return True
+        log.info("the archive takes what it had refused", path=path)
+        return True

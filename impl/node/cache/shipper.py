@@ -1,0 +1,317 @@
+"""Ships the head of one path to the archive, and records what the archive holds. Spec: Look, Ship, Confirm.
+
+Any node may ship any path, and two may do so at once: a shipment replaces only what its sender saw in the archive, so
+one of the two is refused and looks again. The decisions are in `impl/protocol/tiering.py`; `write_back.py` decides when
+to ship.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncGenerator, AsyncIterator
+from functools import partial
+from typing import Final, Literal
+
+import msgspec
+import structlog
+
+from impl.archive import encrypted, labels
+from impl.archive.settings import no_key
+from impl.cluster.peers import Peers
+from impl.environment import Clock
+from impl.errors import ArchiveChanged, ArchiveUnavailable, NotInArchive, ObjectRefused
+from impl.model import Head, present
+from impl.node.cache.fetcher import Fetcher
+from impl.node.cache.tier import Tier
+from impl.node.coordinator.attempts import AttemptQueues
+from impl.node.coordinator.reader import Known, Reader
+from impl.node.coordinator.uploads import Uploads
+from impl.node.topology import Topology
+from impl.protocol import events
+from impl.protocol.messages import Archived
+from impl.protocol.tiering import NOTHING, Seen, as_ours, holds, on_confirm, on_doubt, on_settle, way_of
+from impl.storage.interface import Registers
+from impl.storage.steps import Committed
+from impl.trace import Tracer
+
+LOOKS_MAX: Final = 8
+"""How often one shipment looks at the archive, if others write there at the same time."""
+
+log = structlog.get_logger(__name__)
+
+
+class Shipped(msgspec.Struct, frozen=True):
+    """The archive holds this generation or a newer one, as trace event `event` shows. 0: the path has no head."""
+
+    generation: int
+    event: str
+
+
+class Looked(msgspec.Struct, frozen=True):
+    """A head, and what the archive held for it; `began_s` is that of `Known`."""
+
+    head: Head
+    seen: Seen
+    event: str
+    began_s: float
+
+    @property
+    def is_held(self) -> bool:
+        """Does the archive hold the head?"""
+        return holds(self.head, self.seen)
+
+
+class Shipper:
+    """Ships for one node, one shipment at a time for each path."""
+
+    def __init__(
+        self,
+        topology: Topology,
+        tier: Tier,
+        store: Registers,
+        reader: Reader,
+        uploads: Uploads,
+        fetcher: Fetcher,
+        *,
+        peers: Peers,
+        tracer: Tracer,
+        clock: Clock,
+    ) -> None:
+        self._node_id = topology.node_id
+        self._locate = topology.locate
+        self._cluster_id = topology.identity.cluster_id
+        self._settings = tier.settings
+        self._archive = tier.archive
+        self._store = store
+        self._peers = peers
+        self._reader = reader
+        self._uploads = uploads
+        self._fetcher = fetcher
+        self._tracer = tracer
+        self._clock = clock
+        self._queues = AttemptQueues()
+        self.objects = 0
+        self.size_bytes = 0
+
+    async def ship(self, path: str, may_send: bool = True) -> Shipped | None:
+        """Make the archive hold the path's head; None if it does not, and `may_send` is false.
+
+        Raises what Archive does, and what reading the head and the body does. After ArchiveUnavailable the head may
+        have been stored, or may still arrive.
+        """
+        async with self._turn(path):
+            return await self._ship(path, None, may_send)
+
+    async def resolve(self, path: str) -> None:
+        """Have a head that only a minority has accepted either chosen or replaced. Raises what a write does."""
+        await self._reader.chosen_again(path)
+
+    async def through(self, path: str, known: Known) -> None:
+        """Ship the head that a write has just chosen, before its client is answered.
+
+        Raises what `ship` does.
+        """
+        async with self._turn(path):
+            shipped = await self._ship(path, known, may_send=True)
+            assert shipped is not None  # it may send
+            self._tracer.emit(
+                events.Answer(
+                    path=path,
+                    cause=tuple(filter(None, (known.event, shipped.event))),
+                    generation=known.head.generation if known.head else 0,
+                )
+            )
+
+    async def settle(self, path: str, archived: int, waited_s: float) -> bool | None:
+        """Check again what was recorded as archived `waited_s` ago, and record the result (spec: Settle, Doubt).
+
+        True if the archive still holds it. False if not: then it is shipped again. None if there is a newer head.
+        """
+        async with self._turn(path):
+            known = await self._known(path)
+            if known.head is None or known.head.generation != archived:
+                return None
+            looked = await self._look(path, known, known.head)
+            if looked is None:
+                return None
+            slot, _ = self._locate(path)
+            if not looked.is_held:
+                doubt = partial(on_doubt, path=path, generation=archived, cause=looked.event)
+                await self._store.apply(path, slot, doubt)
+                return False
+            settle = partial(
+                on_settle,
+                path=path,
+                generation=archived,
+                waited_s=waited_s,
+                request_life_s=self._settings.request_life_s,
+                cause=looked.event,
+            )
+            committed = await self._store.apply(path, slot, settle)
+            if committed.taken:
+                self._report(path, committed)
+            return True
+
+    async def is_held(self, path: str, head: Head) -> bool:
+        """Does the archive hold this very head now? Nothing is recorded. Raises what Archive does."""
+        return holds(head, as_ours(head, await self._seen(path)))
+
+    async def _ship(self, path: str, known: Known | None, may_send: bool) -> Shipped | None:
+        is_in_doubt = False
+        for _ in range(LOOKS_MAX):
+            if known is None or self._left_s(known.began_s) <= 0:  # it expired while waiting in the queue
+                known = await self._known(path)
+            if known.head is None:
+                return Shipped(0, "")
+            if known.head.is_imported:  # its body is there, and nowhere else
+                return Shipped(known.head.generation, "")
+            looked = await self._look(path, known, known.head)
+            known = None
+            if looked is None:
+                continue
+            if looked.is_held:
+                return await self._confirm(path, looked.head.generation, "look", looked.event)
+            if not may_send:
+                return None
+            try:
+                return await self._send(path, looked)
+            except ArchiveChanged:
+                pass
+            except ArchiveUnavailable:
+                # perhaps only the answer was lost: look again
+                if is_in_doubt:
+                    raise
+                is_in_doubt = True
+        raise ArchiveUnavailable(f"{path!r} changes in the archive all the time; ask again")
+
+    async def _known(self, path: str) -> Known:
+        """The head of a path. A deletion that only this replica remembers would wait for the archive for ever."""
+        known = await self._reader.known(path)
+        if known.head is not None:
+            return known
+        own = present((await self._store.read(path)).head)
+        return await self._reader.chosen_again(path) if own is not None and own.deleted else known
+
+    def _left_s(self, began_s: float) -> float:
+        """How long a head read at `began_s` may still be sent. Half a request life later, no request is left."""
+        return began_s + self._settings.request_life_s / 2 - self._clock.monotonic_s()
+
+    async def _look(self, path: str, known: Known, head: Head) -> Looked | None:
+        """What the archive holds for this head; None if there is a newer head, which must be read first."""
+        await self._store.read(path)  # traces the register as this incarnation found it
+        seen = await self._seen(path)
+        if seen.generation > head.generation:
+            # read after the look: whatever the archive holds was chosen before
+            newest = await self._reader.known(path)
+            if newest.head is None or newest.head.generation != head.generation:
+                return None
+        seen = as_ours(head, seen)
+        event = self._tracer.emit(
+            events.Look(
+                path=path,
+                cause=tuple(filter(None, (known.event, seen.ship))),
+                accepted=known.accepted,
+                generation=head.generation,
+                deleted=head.deleted,
+                found_present=seen.is_present,
+                found_generation=seen.generation,
+                found_etag=seen.etag,
+            )
+        )
+        return Looked(head, seen, event, known.began_s)
+
+    async def _seen(self, path: str) -> Seen:
+        if not self._settings.can_hold(path):
+            return NOTHING  # and it never will hold anything, so a deletion needs no request
+        try:
+            return labels.seen(await self._archive.head(self._settings.key_of(path)), self._cluster_id)
+        except NotInArchive:
+            return NOTHING
+
+    async def _send(self, path: str, looked: Looked) -> Shipped:
+        head, seen = looked.head, looked.seen
+        if not self._settings.can_hold(path):
+            raise ObjectRefused(no_key(self._settings, path))
+        left_s = self._left_s(looked.began_s)
+        if left_s <= 0:  # an expired timeout would still let the request start
+            raise self._too_slow(path)
+        ship = self._tracer.emit(
+            events.Ship(
+                path=path,
+                cause=(looked.event,) if looked.event else (),
+                generation=head.generation,
+                deleted=head.deleted,
+                etag=head.etag,
+                found_present=seen.is_present,
+                found_generation=seen.generation,
+                condition="etag_is" if seen.is_present else "absent",
+                condition_etag=seen.etag,
+                waited_ms=int((self._settings.request_life_s / 2 - left_s) * 1000),
+                request_life_ms=int(self._settings.request_life_s * 1000),
+            )
+        )
+        self._tracer.flush()
+        try:
+            async with asyncio.timeout(left_s):
+                if way_of(head, seen) == "delete":
+                    await self._archive.delete(self._settings.key_of(path), if_match=seen.etag)
+                else:
+                    await self._put(path, head, seen, ship)
+        except TimeoutError:
+            raise self._too_slow(path) from None
+        self.objects += 1
+        self.size_bytes += head.size_bytes
+        done = self._tracer.emit(events.Shipped(path=path, cause=(ship,) if ship else (), generation=head.generation))
+        return await self._confirm(path, head.generation, "ship", done)
+
+    def _too_slow(self, path: str) -> ArchiveUnavailable:
+        return ArchiveUnavailable(
+            f"{path!r} took longer to ship than {self._settings.request_life_s / 2:g} s; is the archive slow? "
+            "raise archive.request_life_s for objects that need so long"
+        )
+
+    async def _put(self, path: str, head: Head, seen: Seen, ship: str) -> None:
+        label = labels.label(head, self._cluster_id, ship)
+        trailer = encrypted.trailer(head)
+        async with contextlib.aclosing(self._parts(path, head)) as parts:  # they hold memory, also if the put fails
+            await self._archive.put(
+                self._settings.key_of(path),
+                head.body + trailer if head.body is not None else parts,
+                content_type=label.content_type,
+                metadata=label.metadata,
+                headers=label.headers,
+                size_bytes=head.stored_bytes + len(trailer),
+                if_match=seen.etag,
+                if_absent=not seen.is_present,
+            )
+
+    async def _parts(self, path: str, head: Head) -> AsyncGenerator[bytes, None]:
+        slot, group = self._locate(path)
+        source = self._fetcher.source(path, head)  # an amended head is shipped again, and its parts may be evicted
+        async with contextlib.aclosing(self._uploads.read(slot, group, head, 0, head.stored_bytes, source)) as pieces:
+            async for piece in pieces:
+                yield bytes(piece)
+        if trailer := encrypted.trailer(head):
+            yield trailer
+
+    async def _confirm(self, path: str, generation: int, by: Literal["ship", "look"], event: str) -> Shipped:
+        """Record, here and on the other replicas, that the archive holds a generation."""
+        slot, group = self._locate(path)
+        if self._node_id in group.nodes:
+            decide = partial(on_confirm, path=path, generation=generation, by=by, cause=event)
+            committed = await self._store.apply(path, slot, decide)
+            if committed.taken:
+                self._report(path, committed)
+        return Shipped(generation, event)
+
+    def _report(self, path: str, committed: Committed) -> None:
+        register = committed.register
+        archived = Archived(path, register.archived, register.is_settled, committed.event_id)
+        self._peers.report_archived([node for node in self._locate(path)[1].nodes if node != self._node_id], archived)
+
+    @contextlib.asynccontextmanager
+    async def _turn(self, path: str) -> AsyncIterator[None]:
+        await self._queues.take(path)
+        try:
+            yield
+        finally:
+            self._queues.give_back(path)

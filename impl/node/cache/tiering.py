@@ -1,0 +1,357 @@
+"""How the archive affects client requests: which writes wait for it, and which bodies may come from it.
+
+A node without an archive has none of this.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+import msgspec
+import structlog
+from prometheus_client import Metric
+from prometheus_client.registry import Collector
+
+from impl import metrics
+from impl.archive import encrypted
+from impl.archive.settings import Mode, no_key
+from impl.background import BackgroundTask
+from impl.errors import (
+    AmberioError,
+    ArchiveChanged,
+    ArchiveCorrupted,
+    ArchiveRefused,
+    BadBytes,
+    InvalidArgument,
+    KeyTooLong,
+    NotArchived,
+    NotInArchive,
+    OutcomeUnknown,
+    RangeNotSatisfiable,
+    ReplacedMeanwhile,
+)
+from impl.model import ENVELOPE, SYSTEM_START, Head, attribute, present
+from impl.node.cache.evictor import Evictor
+from impl.node.cache.fetcher import Fetcher
+from impl.node.cache.importer import Importer, LeftOut
+from impl.node.cache.reach import Reach
+from impl.node.cache.refusals import Refusals
+from impl.node.cache.shipper import Shipper
+from impl.node.cache.tier import Tier
+from impl.node.cache.write_back import Archivist
+from impl.node.coordinator.coordinator import Chosen
+from impl.node.coordinator.reader import Known
+from impl.node.coordinator.uploads import Source
+from impl.node.topology import Locate
+from impl.protocol.change import Change
+from impl.storage.interface import Lists
+from impl.storage.parts import PartStore
+
+THROUGH_S: Final = 30.0
+"""How long a client waits for the archive."""
+
+
+CLOSE_S: Final = 5.0
+"""How long a closing node waits for the archive."""
+
+log = structlog.get_logger(__name__)
+
+
+class Lag(msgspec.Struct, frozen=True):
+    """The backlog of one node: registers that are not shipped yet, their bytes, and the age of the oldest.
+
+    `set_aside` counts those that the archive refuses; they are not part of the lag. `trouble` is why the archive does
+    not answer. The last five fields are the progress of the import, as far as this node knows: `not_imported` lists the
+    first of the objects that were `left_out`, and `import_trouble` is why this node's import of a page has failed.
+    """
+
+    pending: int
+    pending_bytes: int
+    oldest_s: float
+    set_aside: int
+    shipping_failures: int
+    circuit: str
+    trouble: str | None
+    mode: Mode
+    is_import_done: bool
+    imported: int
+    left_out: int
+    not_imported: tuple[LeftOut, ...]
+    import_trouble: str | None
+
+
+class Indexed(msgspec.Struct, frozen=True):
+    """What this node has recorded about a path and its archive copy; `here` are the parts on its disk."""
+
+    path: str
+    head: Head
+    archived: int
+    is_settled: bool
+    target: str
+    here: frozenset[str]
+
+
+@dataclass(frozen=True)
+class Exchange:
+    """What moves objects between this node and the archive; `tasks` are those of its parts that run by themselves."""
+
+    shipper: Shipper
+    archivist: Archivist
+    refusals: Refusals
+    reach: Reach
+    fetcher: Fetcher
+    evictor: Evictor
+    importer: Importer
+    tasks: Sequence[BackgroundTask]
+
+
+class Tiering(Collector):
+    """The archive's part in the requests of one node."""
+
+    def __init__(self, tier: Tier, exchange: Exchange, store: Lists, parts: PartStore, locate: Locate) -> None:
+        self._settings = tier.settings
+        self._archive = tier.archive
+        self._shipper = exchange.shipper
+        self._archivist = exchange.archivist
+        self.refusals = exchange.refusals
+        self._reach = exchange.reach
+        self._fetcher = exchange.fetcher
+        self._evictor = exchange.evictor
+        self.tasks = exchange.tasks
+        self.importer = exchange.importer
+        self._store = store
+        self._parts = parts
+        self._locate = locate
+        self._waiting: set[asyncio.Task[object]] = set()
+
+    @property
+    def collectors(self) -> tuple[Collector, ...]:
+        """The metrics of tiering and of the archive client."""
+        of_archive = getattr(self._archive, "metrics", None)
+        return (self, self._fetcher, self._evictor, *((of_archive,) if of_archive is not None else ()))
+
+    def ships(self) -> int:
+        """Shipments in progress."""
+        return self._archivist.ships
+
+    def start(self) -> None:
+        """Start shipping, settling and evicting in the background."""
+        for task in self.tasks:
+            task.start()
+
+    async def close(self) -> None:
+        """Stop the background tasks, and close the archive."""
+        await self.importer.close()
+        for task in self.tasks:
+            await task.close()
+        await self._archivist.close()
+        for waiting in self._waiting:
+            waiting.cancel()
+        await asyncio.gather(*self._waiting, return_exceptions=True)
+        await self._fetcher.close()
+        try:
+            async with asyncio.timeout(CLOSE_S):
+                await self._archive.close()
+        except TimeoutError:
+            log.warning("the archive does not answer; what was under way there is given up", waited_s=CLOSE_S)
+
+    def check_room(self, path: str) -> None:
+        """Raises KeyTooLong if the path can never be archived, Overloaded while the backlog is too large."""
+        mode = self._settings.mode_of(path)
+        if mode != "none" and self._settings.excess_bytes(path) > 0:
+            raise KeyTooLong(f"{no_key(self._settings, path)}; nothing was written")
+        if mode != "none" and self._settings.escapes(path):
+            raise InvalidArgument(f"{no_key(self._settings, path)}; nothing was written")
+        self.check_backlog(path)
+
+    def check_backlog(self, path: str) -> None:
+        """Raises Overloaded if the path is written back, and the backlog is too large."""
+        if self._settings.mode_of(path) == "write_back":
+            self._archivist.check_room()
+
+    def may_be_elsewhere(self, path: str) -> bool:
+        """May a body be in the archive and on no disk?"""
+        return self._settings.kind != "none" and not path.startswith(SYSTEM_START)
+
+    def source(self, path: str, head: Head) -> Source | None:
+        """A source for those parts of a path's current version that no replica has."""
+        return self._fetcher.source(path, head)
+
+    async def imported(self, path: str, slot: int, head: Head, start: int, end: int) -> AsyncIterator[memoryview]:
+        """The bytes [start, end) of an imported body.
+
+        Raises ReplacedMeanwhile if the archive no longer has it because of a newer write of this cluster, and
+        BadBytes if for any other reason.
+        """
+        try:
+            async for piece in self._fetcher.imported(path, slot, head, start, end):
+                yield piece
+        except (ArchiveChanged, NotInArchive, RangeNotSatisfiable) as error:
+            now = await self.look_for(path)
+            if now is not None and now.is_imported:
+                # a client would take the archive's 404 or 412 for the answer to its own request
+                raise BadBytes(
+                    f"{path!r} was replaced or deleted in the archive after its import ({error}); write it anew"
+                ) from error
+            raise ReplacedMeanwhile(f"{path!r} was replaced while its body was read; ask again") from None
+
+    async def look_for(self, path: str) -> Head | None:
+        """The head of a path, imported now if the import has not reached it yet."""
+        return await self.importer.look_for(path)
+
+    async def before_change(self, path: str, change: Change) -> None:
+        """Import the path's object first, if it has one: a precondition or a delete may depend on it."""
+        if not self.importer.progress.is_done and not path.startswith(SYSTEM_START):
+            await self.importer.look_for(path)
+
+    async def through(self, path: str, change: Change, chosen: Chosen, began_s: float) -> None:
+        """If the path's mode is write-through, return once the archive has what was written, or something newer.
+
+        `began_s` is when the write began. Raises OutcomeUnknown if the archive takes too long or fails: then the write
+        is chosen, and shipped later. Raises NotArchived if it refuses this object; the write is chosen, and set aside.
+        """
+        head = present(chosen.result.head)  # a deletion is forgotten only once it is settled in the archive
+        # a change of an imported object's tags stays here, as its body is only in the archive
+        if self._settings.mode_of(path) != "write_through" or head is None or head.is_imported:
+            return
+        # a retried delete may find that the first attempt, whose outcome was unknown, did delete
+        is_again = chosen.outcome == "unchanged" and change.operation in ("delete", "mark")
+        if chosen.outcome not in ("applied", "replayed") and not is_again:
+            return
+        known = Known(head, chosen.ballot, chosen.event, began_s)
+        await self._await_shipment(path, head, self._shipper.through(path, known))
+
+    async def through_again(self, path: str, head: Head) -> None:
+        """Like `through`, for a retry that is answered from a head that was read."""
+        if self._settings.mode_of(path) == "write_through":
+            await self._await_shipment(path, head, self._shipper.ship(path))
+
+    async def _await_shipment(self, path: str, head: Head, shipment: Coroutine[None, None, object]) -> None:
+        shipping = asyncio.get_running_loop().create_task(shipment)
+        self._waiting.add(shipping)
+        shipping.add_done_callback(self._ended)
+        try:
+            # a client that disconnects or times out must not cancel the shipment
+            async with asyncio.timeout(THROUGH_S):
+                await asyncio.shield(shipping)
+        except (AmberioError, TimeoutError) as error:  # of any kind: the write is chosen
+            if isinstance(error, ArchiveRefused) and await self._is_refused(path, head.generation, error):
+                raise NotArchived(
+                    f"{path!r} is written, but the archive refuses it, and takes others: {error}"
+                ) from error
+            reason = str(error) or f"it did not answer within {THROUGH_S:g} s"
+            raise OutcomeUnknown(
+                f"{path!r} is written, but not yet in the archive: {reason}; it is shipped as soon as that can be: "
+                "retry with the same x-amberio-write-id to find out"
+            ) from error
+
+    async def _is_refused(self, path: str, generation: int, error: ArchiveRefused) -> bool:
+        """Does the archive refuse this object, and take others? Then it is set aside, here or by the archivist."""
+        try:
+            return await self.refusals.refused(path, generation, error)
+        except AmberioError:
+            return False
+
+    def _ended(self, task: asyncio.Task[object]) -> None:
+        self._waiting.discard(task)
+        if not task.cancelled():
+            task.exception()  # mark it as retrieved: the caller got it, and the archivist retries
+
+    async def archive(self, path: str) -> tuple[int, str]:
+        """Ship a path's head now; returns its generation and key. Raises NeverWritten, and what Shipper does."""
+        shipped = await self.refusals.retry(path)
+        return shipped.generation, self._settings.key_of(path)
+
+    async def is_held(self, path: str, head: Head) -> bool:
+        """Whether the archive's copy of a path is labelled as this head's. Raises ArchiveError."""
+        return await self._shipper.is_held(path, head)
+
+    async def verify(self, path: str, generation: int) -> bool:
+        """Read the archive's copy of this generation of a path. False if the path has been changed or deleted since.
+
+        Raises BadBytes if the copy is missing or damaged, and ArchiveError or NoQuorum if that is unknown.
+        """
+        head = await self.look_for(path)
+        if head is None or head.deleted or head.generation != generation:
+            return False
+        try:
+            await self._fetcher.verify(path, head)
+        except (NotInArchive, ArchiveChanged, ArchiveCorrupted) as error:
+            if await self.look_for(path) != head:
+                return False
+            raise BadBytes(f"the archive has no intact copy: {error}") from error
+        return True
+
+    async def envelope(self, path: str) -> str:
+        """The envelope of the archive's copy of a path; "" unless there is an encrypted one. Raises ArchiveError."""
+        if not self.may_be_elsewhere(path) or not self._settings.can_hold(path):
+            return ""
+        key = self._settings.key_of(path)
+        try:
+            found = await encrypted.imported(self._archive, key, await self._archive.head(key))
+        except NotInArchive:
+            return ""
+        return attribute(found.attributes, ENVELOPE)
+
+    @property
+    def evicts(self) -> bool:
+        """Has the operator allowed bodies to be in the archive alone?"""
+        return self._settings.evict_above_bytes > 0
+
+    def evict_transitioned(self) -> None:
+        """Soon evict this node's parts of what lifecycle rules have transitioned, as far as that is settled."""
+        self._evictor.looks_for_transitioned = True
+
+    async def index(self, prefix: str, after: str | None, limit: int) -> tuple[list[Indexed], str | None]:
+        """What this node has recorded for the next paths, and the last path scanned if there are more."""
+        rows = await self._store.scan(prefix, after, limit)
+        found = []
+        for path, register in rows.registers:
+            head = register.head
+            if head is None or path.startswith(SYSTEM_START):
+                continue
+            digests = [ref.digest for ref in head.parts]
+            missing = await self._parts.missing(self._locate(path)[0], digests) if digests else ()
+            here = frozenset(digests) - frozenset(missing)
+            target = self._settings.key_of(path)
+            found.append(Indexed(path, head, register.archived, register.is_settled, target, here))
+        return found, rows.registers[-1][0] if rows.has_more and rows.registers else None
+
+    def lag(self) -> Lag:
+        """The backlog and the import's progress on this node."""
+        registers, size_bytes = self._archivist.pending
+        progress = self.importer.progress
+        return Lag(
+            pending=registers,
+            pending_bytes=size_bytes,
+            oldest_s=self._archivist.oldest_s,
+            set_aside=self._archivist.set_aside,
+            shipping_failures=self._archivist.failures,
+            circuit=self._circuit(),
+            trouble=self._reach.trouble,
+            mode=self._settings.mode,
+            is_import_done=progress.is_done,
+            imported=progress.imported,
+            left_out=progress.left_out,
+            not_imported=progress.named,
+            import_trouble=None if progress.is_done else self.importer.trouble,
+        )
+
+    def _circuit(self) -> str:
+        metrics = getattr(self._archive, "metrics", None)
+        return "closed" if metrics is None or metrics.pressure is None else str(metrics.pressure.circuit)
+
+    def collect(self) -> Iterator[Metric]:
+        """The metrics of tiering, for Prometheus."""
+        lag = self.lag()
+        yield metrics.ARCHIVE_UP.of(float(lag.trouble is None))
+        yield metrics.UNSHIPPED.of(lag.pending)
+        yield metrics.UNSHIPPED_BYTES.of(lag.pending_bytes)
+        yield metrics.UNSHIPPED_OLDEST_SECONDS.of(lag.oldest_s)
+        yield metrics.SET_ASIDE.of(lag.set_aside)
+        yield metrics.SHIPPED.of(self._shipper.objects)
+        yield metrics.SHIPPED_BYTES.of(self._shipper.size_bytes)
+        yield metrics.SHIPPING_FAILURES.of(lag.shipping_failures)
+        yield metrics.SETTLED.of(self._archivist.settled)
+        yield metrics.DOUBTED.of(self._archivist.doubted)

@@ -1,0 +1,345 @@
+"""Ships this node's unshipped registers to the archive in the background, then settles them.
+
+The registers themselves are the queue, so it is as durable as they are, and every replica of a slot has it. The first
+live node of the slot's replica set ships. If two nodes both believe they are the first, both may ship (`shipper.py`).
+The other replicas wait for its report, then ask it for one, then check the archive for what is still unreported, and
+finally ship it themselves. Spec: Settle, Doubt.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import Sequence
+from functools import partial
+from typing import Final, NamedTuple, Protocol
+
+import structlog
+
+from impl.archive.settings import ArchiveSettings
+from impl.environment import Clock
+from impl.errors import AmberioError, ArchiveError, ArchiveThrottled, ArchiveUnavailable, NoQuorum, Overloaded
+from impl.model import NOTHING_AFTER, Unshipped
+from impl.node.cache.reach import Reach
+from impl.node.cache.refusals import Refusals
+from impl.node.cache.shipper import Shipper
+from impl.node.in_use import Places
+from impl.node.replica.records import Records
+from impl.node.topology import Topology
+from impl.storage.interface import ArchiveQueue
+
+PAGE_MAX: Final = 256
+POLL_S: Final = 1.0
+"""How often to scan the queue when nothing new has arrived: for failures, and for what another node had to ship."""
+THROUGH_S: Final = 5.0
+"""How long a write-through is left to the node that serves it."""
+REPORT_S: Final = 1.0
+"""How long to wait for another node to ship and report, before we ask it."""
+LEFT_S: Final = 10.0
+"""How long to wait after asking, before we check the archive ourselves."""
+UNCHOSEN_S: Final = 5.0
+"""How long a head that is accepted here, but not chosen, is left to its writer, which a full round would interrupt."""
+WAITS_MAX: Final = 10_000
+"""Limit on the paths for which we remember a waiting time or a retry."""
+SETTLING_MAX: Final = 200_000
+"""The most paths that wait to be settled at once; each waits for the life of a request."""
+PAUSE_FIRST_S: Final = 0.1
+PAUSE_MOST_S: Final = 5.0
+AGAIN_FIRST_S: Final = 0.5
+AGAIN_MOST_S: Final = 30.0
+"""Backoff after a failure on this side, such as a full disk. It doubles, so a path waits about as long as the cause
+lasted."""
+
+log = structlog.get_logger(__name__)
+
+
+class Liveness(Protocol):
+    def first_live(self, nodes: Sequence[str]) -> str | None: ...
+
+
+class _Again(NamedTuple):
+    """When to retry a path, and the backoff that led to it."""
+
+    at_s: float
+    wait_s: float
+
+
+class Archivist:
+    """Ships and settles for one node."""
+
+    def __init__(
+        self,
+        topology: Topology,
+        settings: ArchiveSettings,
+        store: ArchiveQueue,
+        shipper: Shipper,
+        refusals: Refusals,
+        records: Records,
+        *,
+        reach: Reach,
+        liveness: Liveness,
+        clock: Clock,
+    ) -> None:
+        self._node_id = topology.node_id
+        self._locate = topology.locate
+        self._settings = settings
+        self._store = store
+        self._shipper = shipper
+        self._refusals = refusals
+        self._reach = reach
+        self._liveness = liveness
+        self._clock = clock
+        self._records = records
+        self._limit = Places(settings.ships_at_once)
+        self._shipping: dict[str, asyncio.Task[None]] = {}
+        self._again: dict[str, _Again] = {}
+        self._waits_since_s: dict[str, float] = {}
+        self._left: set[str] = set()
+        self._asked: set[str] = set()
+        self._unchosen_since: dict[str, tuple[int, float]] = {}
+        self._confirmed_since: dict[str, tuple[int, float]] = {}
+        self._pause_s = 0.0
+        self._paused_until_s = 0.0
+        self._oldest_ms: int | None = None
+        # when the queue was last empty, by a monotonic clock; entries of an earlier process may have waited longer
+        self._waiting_since_s = clock.monotonic_s()
+        self._is_left_over = store.backlog.registers > 0
+        self.failures = 0
+        self.settled = 0
+        self.doubted = 0
+
+    async def close(self) -> None:
+        """Cancel shipments under way; another node, or this one after a restart, ships them."""
+        tasks = tuple(self._shipping.values())
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    @property
+    def oldest_s(self) -> float:
+        """Age of the oldest unshipped head, by the wall clock of the node that wrote it.
+
+        Capped at the time this node knows the queue to have been non-empty, in case that clock was wrong.
+        """
+        if self._oldest_ms is None:
+            return 0.0
+        age_s = max(0.0, (self._clock.now_ms() - self._oldest_ms) / 1000)
+        return age_s if self._is_left_over else min(age_s, self._clock.monotonic_s() - self._waiting_since_s)
+
+    @property
+    def pending(self) -> tuple[int, int]:
+        """Number of registers here that are not shipped yet, by any node, and their bytes."""
+        return self._store.backlog.registers, self._store.backlog.size_bytes
+
+    @property
+    def set_aside(self) -> int:
+        """Number of registers set aside here."""
+        return self._store.backlog.set_aside
+
+    def check_room(self) -> None:
+        """Raises Overloaded if the backlog is too large or too old to take more writes."""
+        size_bytes = self._store.backlog.size_bytes
+        if size_bytes > self._settings.lag_bytes_max:
+            raise Overloaded(
+                f"{size_bytes} bytes wait for the archive, archive.lag_bytes_max is {self._settings.lag_bytes_max}; "
+                "nothing was written; try again when the archive has caught up"
+            )
+        if self.oldest_s > self._settings.lag_s_max:
+            raise Overloaded(
+                f"a write waits for the archive since {self.oldest_s:.0f} s, archive.lag_s_max is "
+                f"{self._settings.lag_s_max:g}; nothing was written; try again when the archive has caught up"
+            )
+
+    # -- shipping
+
+    async def ship_due(self) -> None:
+        """Start shipping what is due, oldest first; stop early if the archive is in trouble.
+
+        Raises InternalError if the queue cannot be read.
+        """
+        self._store.backlog.grew.clear()
+        after = NOTHING_AFTER
+        waiting: set[str] = set()
+        # under steady writes the queue has no end, yet what is passed over must get another turn
+        # (the total falls below 0 as registers change that were written before their path had a mode)
+        for _ in range(max(0, self._store.backlog.registers) // PAGE_MAX + 2):
+            page = await self._store.unshipped(after, PAGE_MAX)
+            oldest = await self._store.unshipped(NOTHING_AFTER, 1) if waiting else page
+            self._oldest_ms = oldest[0].since_ms if oldest else None
+            for row in page:
+                waiting.add(row.path)
+                if not self._is_due(row):
+                    continue
+                await self._limit.acquire()
+                if self._clock.monotonic_s() < self._paused_until_s:
+                    self._limit.release()
+                    return
+                self._begin(row.path, self._is_ours(row))
+            if len(page) < PAGE_MAX:
+                break
+            after = page[-1].since_ms, page[-1].path
+        if not waiting:
+            self._waiting_since_s, self._is_left_over = self._clock.monotonic_s(), False
+        for gone in (self._waits_since_s.keys() | self._again.keys() | self._left | self._asked) - waiting:
+            self._waits_since_s.pop(gone, None)
+            self._again.pop(gone, None)
+            self._left.discard(gone)
+            self._asked.discard(gone)
+        for gone in self._unchosen_since.keys() - waiting:
+            del self._unchosen_since[gone]
+
+    @property
+    def ships(self) -> int:
+        """Shipments in progress."""
+        return self._limit.taken
+
+    async def until_more(self) -> None:
+        """Wait until there may be something to ship and any pause for the archive is over."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(POLL_S):
+                await self._store.backlog.grew.wait()
+        pause_s = self._paused_until_s - self._clock.monotonic_s()
+        if pause_s > 0:
+            await self._clock.sleep(pause_s)
+
+    def _is_ours(self, row: Unshipped) -> bool:
+        return self._liveness.first_live(self._locate(row.path)[1].nodes) == self._node_id
+
+    def _is_due(self, row: Unshipped) -> bool:
+        """Is it time to ship this, or to check whether another node has?"""
+        if row.path in self._shipping:
+            return False
+        now_s = self._clock.monotonic_s()
+        if row.path in self._again and now_s < self._again[row.path].at_s:
+            return False
+        if self._is_ours(row):
+            wait_s = THROUGH_S if self._settings.mode_of(row.path) == "write_through" else 0.0
+        else:
+            wait_s = LEFT_S if row.path in self._asked else REPORT_S
+        if not wait_s:
+            return True
+        if row.path not in self._waits_since_s and len(self._waits_since_s) >= WAITS_MAX:
+            return False
+        return now_s - self._waits_since_s.setdefault(row.path, now_s) >= wait_s
+
+    def _begin(self, path: str, is_ours: bool) -> None:
+        work = self._ship(path, is_ours) if is_ours or path in self._asked else self._ask(path)
+        task = asyncio.get_running_loop().create_task(work)
+        self._shipping[path] = task
+        task.add_done_callback(partial(self._ended, path))
+
+    def _ended(self, path: str, task: asyncio.Task[None]) -> None:
+        del self._shipping[path]
+        self._limit.release()
+
+    async def _ask(self, path: str) -> None:
+        """Ask the node that should ship: it may have done so while its report could not reach us."""
+        self._asked.add(path)
+        self._waits_since_s[path] = self._clock.monotonic_s()
+        ships = self._liveness.first_live(self._locate(path)[1].nodes)
+        if ships is not None and ships != self._node_id:
+            await self._records.ask(path, ships)
+
+    async def _ship(self, path: str, is_ours: bool) -> None:
+        generation = 0
+        try:
+            generation = (await self._store.read(path)).generation
+            # the node that should ship may not have this head, if it was down when it was written
+            shipped = await self._shipper.ship(path, may_send=is_ours or path in self._left)
+            if shipped is not None and shipped.generation < generation:
+                await self._resolve_if_abandoned(path, generation)
+        except Exception as error:  # a failure of one path must not block the others
+            self.failures += 1
+            if not isinstance(error, AmberioError):
+                log.exception("not shipped", path=path)
+            try:
+                await self._failed(path, generation, error)
+            except AmberioError as second:
+                log.warning("not set aside", path=path, error=str(second))
+        else:
+            self._pause_s = 0.0
+            self._refusals.shipped(path)
+            self._again.pop(path, None)
+            self._waits_since_s.pop(path, None)
+            if not is_ours:
+                self._waits_since_s[path] = self._clock.monotonic_s()
+            if shipped is None and len(self._left) < WAITS_MAX:
+                self._left.add(path)
+
+    async def _resolve_if_abandoned(self, path: str, generation: int) -> None:
+        """The head here is newer than the chosen one. If its write has failed, no shipment takes it off the queue."""
+        now_s = self._clock.monotonic_s()
+        noted = self._unchosen_since.get(path)
+        if noted is not None and noted[0] == generation:
+            if now_s - noted[1] >= UNCHOSEN_S:
+                await self._shipper.resolve(path)
+        elif noted is not None or len(self._unchosen_since) < WAITS_MAX:
+            self._unchosen_since[path] = generation, now_s
+
+    async def _failed(self, path: str, generation: int, error: Exception) -> None:
+        """Set the head aside if it is the cause; otherwise pause all shipping, or back off for this path.
+
+        Raises AmberioError.
+        """
+        if await self._refusals.refused(path, generation, error):
+            return
+        if isinstance(error, (ArchiveError, NoQuorum)):
+            if isinstance(error, ArchiveError):
+                self._reach.failed(error)
+            self._pause(error)
+        else:
+            log.warning("not shipped", path=path, error=str(error))
+            last = self._again.get(path)
+            if last is not None or len(self._again) < WAITS_MAX:
+                wait_s = AGAIN_FIRST_S if last is None else min(2 * last.wait_s, AGAIN_MOST_S)
+                self._again[path] = _Again(self._clock.monotonic_s() + wait_s, wait_s)
+
+    def _pause(self, error: AmberioError) -> None:
+        """Pause shipping while the archive is in trouble, for longer each time."""
+        now_s = self._clock.monotonic_s()
+        if now_s < self._paused_until_s:
+            return
+        self._pause_s = min(max(2 * self._pause_s, PAUSE_FIRST_S), PAUSE_MOST_S)
+        after_s = getattr(error, "after_s", None) or 0.0
+        self._paused_until_s = now_s + max(self._pause_s, min(after_s, PAUSE_MOST_S))
+        log.warning("shipping pauses", error=str(error), pause_s=round(self._pause_s, 2))
+
+    # -- settling
+
+    @property
+    def settle_every_s(self) -> float:
+        """Roughly how often `settle_due` finds something to do."""
+        return min(self._settings.request_life_s / 4, 60.0)
+
+    async def settle_due(self) -> None:
+        """Check again what was recorded as archived longer ago than any request lives. Raises AmberioError."""
+        after = ""
+        seen: set[str] = set()
+        while True:
+            page = await self._store.unsettled(after, PAGE_MAX)
+            for path, archived in page:
+                seen.add(path)
+                now_s = self._clock.monotonic_s()
+                since = self._confirmed_since.get(path)
+                if since is None or since[0] != archived:
+                    if since is not None or len(self._confirmed_since) < SETTLING_MAX:
+                        self._confirmed_since[path] = archived, now_s
+                elif now_s - since[1] >= self._settings.request_life_s:
+                    try:
+                        await self._settle(path, archived, now_s - since[1])
+                    except (ArchiveUnavailable, ArchiveThrottled):
+                        raise
+                    except Exception as error:  # a failure of one path must not block the others
+                        is_unexpected = not isinstance(error, AmberioError)
+                        log.warning("not settled", path=path, error=str(error), exc_info=is_unexpected)
+            if len(page) < PAGE_MAX:
+                break
+            after = page[-1][0]
+        for gone in self._confirmed_since.keys() - seen:
+            del self._confirmed_since[gone]
+
+    async def _settle(self, path: str, archived: int, waited_s: float) -> None:
+        is_held = await self._shipper.settle(path, archived, waited_s)
+        if is_held:
+            self.settled += 1
+        elif is_held is False:
+            self.doubted += 1
+            log.warning("the archive lost what it had; it is shipped again", path=path, generation=archived)

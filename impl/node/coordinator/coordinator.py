@@ -1,0 +1,442 @@
+"""One operation on one path, from the request to a quorum's answer. Spec: Prepare, Propose, Claim, Acknowledge.
+
+The decisions are in `impl/protocol/proposer.py`; this module sends, waits and retries. Any node may coordinate any
+path. If two do so at once, the higher ballot wins, and the other backs off.
+"""
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import TypeVar
+
+import msgspec
+
+from impl.cluster.peers import Peers
+from impl.environment import Clock, Random
+from impl.errors import AmberioError, BadBytes, DiskFull, NoQuorum, NotReady, OutcomeUnknown, RegisterLost
+from impl.model import NO_BALLOT, Ballot, Head, ReplicaSet
+from impl.node.coordinator.attempts import AttemptMetrics, AttemptQueues, Leases
+from impl.node.coordinator.deciding import Deciding
+from impl.node.coordinator.rounds import Rounds
+from impl.node.limits import Timing
+from impl.node.replica import records
+from impl.node.replica.part_pinning import Naming
+from impl.node.replica.replica import Replica
+from impl.node.topology import Topology
+from impl.protocol import events
+from impl.protocol.acceptor import known, on_claim
+from impl.protocol.change import READ, Change, Result, apply, described
+from impl.protocol.events import Outcome
+from impl.protocol.messages import Accept, Failure, Prepare, Refusal, Reply, Request, State
+from impl.protocol.proposer import (
+    JointTally,
+    Proposal,
+    Tally,
+    highest_accepted,
+    lease_after,
+    lowest_sent,
+    may_claim,
+    propose,
+    still_holds,
+    window_has_passed,
+)
+from impl.protocol.rejoining import enough_others, is_sole_receiver, on_recover, on_rejoin
+from impl.protocol.write_ids import check_attempt
+from impl.storage.interface import Registers
+from impl.trace import Tracer
+
+Came = TypeVar("Came")
+
+
+class Chosen(msgspec.Struct, frozen=True):
+    """The result of an operation that a write quorum accepted. `found` is the head before it.
+
+    `outcome` is what the client gets. It is the result's, with one exception: if an attempt of this operation lost
+    its quorum but another coordinator completed it, the next attempt is a replay, yet this operation made the change.
+    `ballot` is the one at which it was chosen, `event` the trace event that says so, "" without tracing.
+    """
+
+    result: Result
+    outcome: Outcome
+    found: Head | None
+    committed_replicas: int
+    ballot: Ballot
+    event: str
+
+
+class _Lost(Exception):
+    """This attempt did not get its quorum; `highest` is the highest ballot that blocked it."""
+
+    def __init__(self, highest: Ballot) -> None:
+        self.highest = highest
+
+
+class _Operation:
+    """The state of one operation across its attempts: its change, its deadline, and what it may have left behind."""
+
+    def __init__(self, path: str, slot: int, group: ReplicaSet, change: Change, deadline_s: float) -> None:
+        self.path = path
+        self.slot = slot
+        self.group = group
+        self.change = change
+        self.deadline_s = deadline_s
+        # the lowest generation that our proposals would make, once a replica may have accepted one
+        self.sent_at_generation: int | None = None
+        self.highest = NO_BALLOT
+        self.full_disks = 0
+        self.reply_epoch = 0
+        self.epoch = 0
+
+
+class Coordinator:
+    """Runs operations on registers."""
+
+    def __init__(
+        self,
+        topology: Topology,
+        store: Registers,
+        replica: Replica,
+        naming: Naming,
+        rounds: Rounds,
+        peers: Peers,
+        *,
+        tracer: Tracer,
+        clock: Clock,
+        random: Random,
+        timing: Timing,
+    ) -> None:
+        self._node_id = topology.node_id
+        self._topology = topology
+        self._locate = topology.locate
+        self._store = store
+        self._replica = replica
+        self._naming = naming
+        self._peers = peers
+        self._tracer = tracer
+        self._rounds = rounds
+        self._clock = clock
+        self._random = random
+        self._timing = timing
+        self._queues = AttemptQueues()
+        self.metrics = AttemptMetrics(self._queues)
+        self._leases = Leases()
+        self._reply_epoch = 0
+        self.not_ready: Callable[[], str | None] = lambda: None
+        self.knows_its_claims: Callable[[], bool] = lambda: True
+        self.drop_lost: Callable[[str], Awaitable[None]]
+        self.check_unfinished: Callable[[], Awaitable[None]]
+        self.on_deleted: Callable[[str, Ballot], None] = lambda path, ballot: None
+
+    @property
+    def reply_epoch(self) -> int:
+        """Replies count only while this is what it was when they were asked for."""
+        return self._reply_epoch
+
+    def forget_replies(self) -> None:
+        """Ignore all replies so far: a node lost its disk, and may have sent some of them (spec: Meet)."""
+        self._reply_epoch += 1
+        self._leases = Leases()
+
+    async def run(self, path: str, change: Change) -> Chosen:
+        """Retry until a quorum has chosen, or the deadline has passed.
+
+        Raises NoQuorum if certainly nothing was written, OutcomeUnknown if it may have been, DiskFull if replicas
+        refused for lack of space, Overloaded if too many requests wait for this path, NotReady while this node must not
+        coordinate.
+        """
+        reason = self.not_ready()
+        if reason is not None:
+            raise NotReady(reason)
+        slot, group = self._locate(path)
+        operation = _Operation(path, slot, group, change, self._clock.monotonic_s() + self._timing.request_s)
+        await self._queues.take(path)
+        try:
+            return await self._until(operation, self._attempt)
+        except AmberioError as error:
+            if error.outcome == "failed" and operation.sent_at_generation is not None:
+                raise _failed(operation) from error
+            raise
+        finally:
+            self._queues.give_back(path)
+
+    async def rejoin(self, path: str) -> bool:
+        """Recover a register that this replica lost, with its disk or alone; False if it is here (spec: Rejoin).
+
+        Raises NoQuorum, NotReady if a part cannot be fetched that may still exist, BadBytes if no other has a replica.
+        """
+        if self._topology.is_foreign(path):
+            await self.drop_lost(path)
+            return False
+        return await self._in_turn(path, self._rejoin)
+
+    async def receive(self, path: str) -> Head | None:
+        """Have a path's head chosen again, and accepted here, as its slot moves to this node. Raises AmberioError."""
+        return await self._in_turn(path, self._receive)
+
+    async def _in_turn(self, path: str, attempt: Callable[[_Operation], Awaitable[Came]]) -> Came:
+        slot, group = self._locate(path)
+        operation = _Operation(path, slot, group, READ, self._clock.monotonic_s() + self._timing.request_s)
+        await self._queues.take(path)
+        try:
+            return await self._until(operation, attempt)
+        finally:
+            self._queues.give_back(path)
+
+    async def _receive(self, operation: _Operation) -> Head | None:
+        path, operation.reply_epoch = operation.path, self._reply_epoch
+        self._leases.take(path)
+        ballot = await self._rounds.fresh(max(operation.highest, (await self._store.read(path)).promised))
+        states = await self._prepare(operation, ballot)
+        head = (await self._propose(operation, ballot, states)).result.head
+        self._leases.take(path)  # it would only displace those of clients
+        # the quorum need not include this node, which may still be writing, or fetching parts
+        while (own := await self._store.read(path)).accepted < ballot:
+            if own.promised > ballot:
+                raise _Lost(own.promised)
+            if self._clock.monotonic_s() >= operation.deadline_s:
+                raise NotReady("it is not stored here: the disk is full, or a part cannot be had")
+            self._check_epoch(operation)
+            await self._clock.sleep(self._timing.backoff_first_s)
+        self._check_epoch(operation)
+        records.take_over(self._store, path, operation.slot, states.values())
+        return head
+
+    async def _rejoin(self, operation: _Operation) -> bool:
+        if self._topology.is_foreign(operation.path):
+            raise NotReady(f"the slot of {operation.path!r} has moved away")
+        path, group = operation.path, operation.group
+        above = operation.highest
+        try:
+            if (await self._store.read(path)).promised:
+                return False
+        except RegisterLost as lost:
+            above = max(above, Ballot(lost.promised_round, self._node_id))
+        operation.reply_epoch = self._reply_epoch
+        ballot = await self._rounds.fresh(above)
+        others = tuple(node for node in group.nodes if node != self._node_id)
+        if is_sole_receiver(group, self._node_id):
+            await self.check_unfinished()
+        if others:
+            states = await self._prepare(operation, ballot, is_lost=True)
+        elif operation.change.operation == "read":
+            raise BadBytes(f"the only copy of {path!r} has rotted; write it anew, or delete it")
+        else:  # there is nobody to ask, and a write need not wait for ever
+            states = {self._node_id: State(ballot, NO_BALLOT, None)}
+        decide = partial(on_rejoin, path=path, ballot=ballot, states=states, group=group)
+        recover = partial(on_recover, ballot=ballot, rejoin=decide)
+        async with self._naming.held(path, highest_accepted(states).head, may_be_lost=True):
+            self._check_reply_epoch(operation)
+            committed = await self._store.apply(path, operation.slot, decide, recover)
+        records.take_over(self._store, path, operation.slot, states.values())
+        if committed.taken and committed.register.accepted == ballot:
+            # if too few accept it, the next read of the path completes it, as after a coordinator that died
+            tally = Tally(group, ballot, group.write_quorum, "accept")
+            tally.add(self._node_id, State(ballot, ballot, None, committed.event_id))
+            request = Accept(path, ballot, committed.register.head, NO_BALLOT, committed.event_id)
+            await self._ask(operation, request, tally, others)
+        return committed.taken
+
+    async def _until(self, operation: _Operation, attempt: Callable[[_Operation], Awaitable[Came]]) -> Came:
+        if self._clock.monotonic_s() >= operation.deadline_s:
+            raise _failed(operation)  # its time ran out in the queue, and an attempt would only delay others
+        backoff_s = self._timing.backoff_first_s
+        while True:
+            operation.epoch, operation.group = self._topology.epoch, self._topology.groups[operation.slot]
+            try:
+                return await attempt(operation)
+            except _Lost as lost:
+                self.metrics.lost += 1
+                operation.highest = max(operation.highest, lost.highest)
+                if operation.full_disks:
+                    raise _failed(operation) from None
+            wait_s = backoff_s * (0.5 + self._random.uniform())
+            if self._clock.monotonic_s() + wait_s >= operation.deadline_s:
+                raise _failed(operation)
+            await self._clock.sleep(wait_s)
+            backoff_s = min(2 * backoff_s, self._timing.backoff_most_s)
+
+    async def _attempt(self, operation: _Operation) -> Chosen:
+        operation.reply_epoch = self._reply_epoch
+        try:
+            # the read also traces the register as this incarnation found it, before any other event of ours
+            own = await self._store.read(operation.path)
+        except RegisterLost:
+            await self._rejoin(operation)
+            own = await self._store.read(operation.path)
+        lease = self._leases.take(operation.path)
+        if lease is not None and still_holds(lease, own):
+            return await self._propose(operation, lease.ballot, dict(lease.states))
+        if self.knows_its_claims() and may_claim(self._node_id, operation.group, own):
+            claimed = await self._claim(operation)
+            if claimed is not None:
+                return claimed
+        ballot = await self._rounds.fresh(max(operation.highest, own.promised))
+        return await self._propose(operation, ballot, await self._prepare(operation, ballot))
+
+    async def _prepare(self, operation: _Operation, ballot: Ballot, is_lost: bool = False) -> dict[str, State]:
+        """The states of a read quorum that has promised this ballot; of enough others if our own register is lost."""
+        group, nodes = operation.group, operation.group.nodes
+        if is_lost and is_sole_receiver(group, self._node_id):
+            group, nodes = group.source, group.source.nodes
+        self._check_epoch(operation)
+        event = self._tracer.emit(_preparing(operation.path, group.source, ballot))
+        tally = Tally(group, ballot, enough_others(group) if is_lost else group.read_quorum, "prepare")
+        if group.sides:
+            tally = JointTally(group, ballot, enough_others if is_lost else lambda side: side.read_quorum, "prepare")
+        if is_lost and self._node_id in nodes:
+            nodes = tuple(node for node in nodes if node != self._node_id)
+            tally.add(self._node_id, NotReady("it lost this register"))
+        if not await self._ask(operation, Prepare(operation.path, ballot, event), tally, nodes):
+            raise _lost(operation, tally)
+        return tally.taken
+
+    async def _propose(self, operation: _Operation, ballot: Ballot, states: dict[str, State]) -> Chosen:
+        following = await self._rounds.fresh(ballot)
+        self._check_reply_epoch(operation)
+        proposal = propose(operation.change, ballot, following, states)
+        sent_at, outcome = operation.sent_at_generation, proposal.result.outcome
+        if sent_at is not None and outcome != "replayed" and window_has_passed(sent_at, proposal.found):
+            raise _failed(operation)
+        check_attempt(operation.change.attempt, proposal.found, self._clock.now_ms(), self._timing.attempt_life_s)
+        event = self._trace_proposal(operation, proposal) if self._tracer.enabled else ""
+        tally = Tally(operation.group, ballot, operation.group.write_quorum, "accept")
+        if operation.group.sides:
+            tally = JointTally(operation.group, ballot, lambda side: side.write_quorum, "accept")
+        return await self._accept(operation, proposal, tally, event, operation.group.nodes)
+
+    async def _claim(self, operation: _Operation) -> Chosen | None:
+        """Propose at the register's lowest ballot; None if our own replica is not virgin, or lacks parts."""
+        if not operation.group.is_claimable:
+            return None
+        ballot = Ballot(0, self._node_id)
+        following = await self._rounds.fresh(operation.highest)
+        self._check_epoch(operation)
+        result = apply(operation.change, None)
+        decide = partial(
+            on_claim,
+            path=operation.path,
+            ballot=ballot,
+            following=following,
+            change=operation.change,
+            result=result,
+            group=operation.group,
+        )
+        try:
+            async with self._naming.held(operation.path, result.head):
+                committed = await self._store.apply(operation.path, operation.slot, decide)
+        except NotReady:
+            return None  # parts are missing here; others may have them, and accept the head
+        if not committed.taken:
+            return None
+        proposal = Proposal(ballot, following, result, None, (), ())
+        tally = Tally(operation.group, ballot, operation.group.write_quorum, "accept")
+        tally.add(self._node_id, State(committed.register.promised, ballot, result.head, committed.event_id))
+        others = tuple(node for node in operation.group.nodes if node != self._node_id)
+        return await self._accept(operation, proposal, tally, committed.event_id, others)
+
+    async def _accept(
+        self, operation: _Operation, proposal: Proposal, tally: Tally, cause: str, nodes: tuple[str, ...]
+    ) -> Chosen:
+        head = proposal.result.head
+        request = Accept(operation.path, proposal.ballot, head, proposal.next, cause)
+        sent_before = operation.sent_at_generation
+        operation.sent_at_generation = lowest_sent(sent_before, proposal.result)
+        if not await self._ask(operation, request, tally, nodes):
+            if tally.nobody_can_have_taken_it:
+                operation.sent_at_generation = sent_before
+            raise _lost(operation, tally)
+        self._check_reply_epoch(operation)
+        event = self._trace_acknowledgement(operation, proposal, tally) if self._tracer.enabled else ""
+        if self._node_id in operation.group.nodes:  # elsewhere no lease would ever hold
+            self._leases.keep(operation.path, lease_after(proposal, tally, operation.group))
+        if head is None or head.deleted:
+            self.on_deleted(operation.path, proposal.ballot)
+        outcome = proposal.result.outcome
+        if outcome == "replayed" and operation.sent_at_generation is not None:
+            outcome = "applied"
+        return Chosen(proposal.result, outcome, proposal.found, len(tally.taken), proposal.ballot, event)
+
+    def _trace_proposal(self, operation: _Operation, proposal: Proposal) -> str:
+        return self._tracer.emit(
+            events.Propose(
+                path=operation.path,
+                cause=proposal.causes,
+                ballot=proposal.ballot,
+                next=known(proposal.next),
+                counted=proposal.counted,
+                was_generation=proposal.found.generation if proposal.found else 0,
+                **described(operation.change, proposal.result),
+            )
+        )
+
+    def _trace_acknowledgement(self, operation: _Operation, proposal: Proposal, tally: Tally) -> str:
+        head = proposal.result.head
+        return self._tracer.emit(
+            events.Acknowledge(
+                path=operation.path,
+                cause=tuple(state.event for state in tally.taken.values() if state.event),
+                ballot=proposal.ballot,
+                counted=tuple(tally.taken),
+                generation=head.generation if head else 0,
+                outcome=proposal.result.outcome,
+            )
+        )
+
+    def _check_reply_epoch(self, operation: _Operation) -> None:
+        if operation.reply_epoch != self._reply_epoch:
+            raise _Lost(NO_BALLOT)
+
+    def _check_epoch(self, operation: _Operation) -> None:
+        """An attempt belongs to one epoch of the membership: it sends nothing in a later one."""
+        if operation.epoch != self._topology.epoch:
+            raise _Lost(NO_BALLOT)
+
+    async def _ask(self, operation: _Operation, request: Request, tally: Tally, nodes: tuple[str, ...]) -> bool:
+        """Send to each of `nodes`, which may include this one, and count answers; True if enough took the step."""
+        self._check_epoch(operation)
+        self.metrics.rounds[type(request)] += 1
+        # our own replica may have taken the step already, and may suffice
+        is_decided = len(tally.taken) >= tally.needed
+        deciding = Deciding(self._peers, nodes, tally.needed, self._timing.last_s, len(tally.taken))
+
+        def count(node: str, reply: Reply | AmberioError) -> None:
+            reached = tally.add(node, reply)
+            agreed = None if reached is None else reached == "quorum"
+            deciding.count(node, has_answered=isinstance(reply, State | Refusal), agreed=agreed)
+
+        left_s = max(0.0, operation.deadline_s - self._clock.monotonic_s())
+        others = tuple(node for node in nodes if node != self._node_id)
+        if others:
+            self._peers.start(others, request, min(self._timing.step_s, left_s), count)
+        if len(others) < len(nodes):
+            self._replica.handle(request, partial(count, self._node_id))
+        return is_decided or await deciding.decided(left_s)
+
+
+def _preparing(path: str, group: ReplicaSet, ballot: Ballot) -> events.Prepare:
+    return events.Prepare(
+        path=path, ballot=ballot, replicas=group.nodes, preferred=group.preferred, write_quorum=group.write_quorum
+    )
+
+
+def _failed(operation: _Operation) -> AmberioError:
+    path, change = operation.path, operation.change
+    if change.operation != "read" and operation.sent_at_generation is not None:
+        return OutcomeUnknown(
+            f"no write quorum confirmed the {change.operation} of {path!r} in time; it may or may not have happened: "
+            "retry with the same x-amberio-write-id to find out"
+        )
+    if operation.full_disks:
+        return DiskFull(f"the disks of {operation.full_disks} replicas of {path!r} are full; nothing was written")
+    return NoQuorum(
+        f"fewer than {operation.group.write_quorum} of the replicas {', '.join(operation.group.nodes)} of {path!r} "
+        f"could be reached or agreed in time; {'try again' if change.operation == 'read' else 'nothing was written'}"
+    )
+
+
+def _lost(operation: _Operation, tally: Tally) -> _Lost:
+    """Too few replicas took a step. If full disks are the reason, note it, as a retry would fail in the same way."""
+    full = sum(isinstance(failure, Failure) and failure.reason == "disk_full" for failure in tally.failures.values())
+    operation.full_disks = full if len(operation.group.nodes) - full < tally.needed else 0
+    if operation.group.sides and operation.group.is_quorum(set(operation.group.nodes).difference(tally.failures)):
+        operation.full_disks = 0
+    return _Lost(tally.highest)

@@ -1,0 +1,422 @@
+"""Lists paths: asks every node for its part of the range in one round trip, and merges the answers path by path.
+
+A path is listed as a quorum of its replicas reports it. If they disagree, it is read like any other path. So a list
+shows every write acknowledged before it began. A page is traced as it was answered (`node.py`).
+
+A node that holds every slot reads the heads from its own disk, and asks the others only for ballots: one ballot has one
+head. A digest of the page would be shorter, but one concurrent write would spoil it for all paths.
+Instead, the ballots stay packed as the engine read them, and are decoded only if their bytes differ (`objects`).
+For S3's lists, summaries stand in for the heads, at every node (impl/summary.py).
+
+A bucket may have many more deleted paths than objects. An index skips deletions that are known to be on a write quorum
+(`deletions.py`). Of other deletions, replicas report only the ballots, and one that a quorum reports alike is chosen.
+If a replica does not report a path that others do, it has a deletion or nothing there, and is asked which. If nobody
+reports a path, nothing but a deletion can have been chosen: some node that answered would have it (spec/tla/Lists.tla).
+"""
+
+import asyncio
+from bisect import bisect_right
+from collections import Counter
+from collections.abc import Collection, Iterable
+from itertools import chain
+from math import ceil, sqrt
+from typing import Final
+
+import msgspec
+
+from impl.cluster import wire
+from impl.cluster.peers import Peers
+from impl.errors import AmberioError, NoQuorum
+from impl.model import SYSTEM_START, Ballot, Head, Register, ReplicaSet, Rows, present
+from impl.node.coordinator.reader import Reader
+from impl.node.limits import Timing
+from impl.node.replica.replica import answer_scan, refuse_if_behind
+from impl.node.topology import Topology
+from impl.protocol.messages import State
+from impl.protocol.proposer import read_tally
+from impl.storage import packed
+from impl.storage.cache import content_bytes
+from impl.storage.interface import Lists
+from impl.summary import Summary, summary_of
+from impl.trace import Tracer
+
+_SYSTEM_END = SYSTEM_START + "\U0010ffff"
+"""Above all system paths, and below all other paths that are above one of them."""
+READS_AT_ONCE_MAX = 32
+"""How many disagreements of a page are settled by concurrent reads; if there are more, all nodes are asked first."""
+OWN_DISK_S: Final = 0.5
+"""How long to wait for this node's own heads once a quorum of others has answered."""
+PAGE_BYTES_MAX: Final = 4 * 1024 * 1024
+"""A page ends early once its heads have this size, as each can have megabytes."""
+SCAN_LIMIT_MAX: Final = 1001
+"""The largest limit of later scans for one page, if the first did not find enough."""
+DEVIATIONS: Final = 4
+"""By how many standard deviations a node is asked for more than its share of a page."""
+
+
+class Listing(msgspec.Struct, frozen=True):
+    """A page, in the order of the paths' UTF-8 bytes; `next_after` is None on the last one.
+
+    `scans` has the trace events of the answers that it was merged from.
+    """
+
+    items: list[tuple[str, Head]]
+    next_after: str | None
+    scans: tuple[str, ...] = ()
+
+
+class Objects(msgspec.Struct, frozen=True):
+    """A `Listing` of objects, of which there is only what S3's lists show."""
+
+    items: list[Summary]
+    next_after: str | None
+    scans: tuple[str, ...] = ()
+
+
+def listed_bytes(head: Head) -> int:
+    """The memory that a head takes in a page."""
+    return sum(map(content_bytes, head.versions))
+
+
+def summarised(page: Listing) -> Objects:
+    """The same page; it must have no deleted paths."""
+    return Objects([summary_of(path, head) for path, head in page.items], page.next_after, page.scans)
+
+
+class _Page(msgspec.Struct, frozen=True):
+    """What a node has answered to a scan."""
+
+    scan: wire.Scan
+    rows: Rows
+
+
+class _Answer(msgspec.Struct, frozen=True):
+    """One node's rows of the range; `until` is its last path if there may be more, else None.
+
+    If it `is_complete`, the node has no row for a path that is not reported; otherwise it may also have a deletion
+    there. `deletions` includes those that may not be chosen. `ballots` has what is accepted at each reported path, even
+    if `registers` lacks it, as the node was not asked for heads.
+    """
+
+    registers: dict[str, Register]
+    deletions: list[tuple[str, Ballot]]
+    until: bytes | None
+    is_complete: bool
+    event: str = ""
+    ballots: dict[str, Ballot] = {}
+
+
+class Lister:
+    """Lists paths and their heads for one node."""
+
+    def __init__(
+        self,
+        topology: Topology,
+        store: Lists,
+        reader: Reader,
+        peers: Peers,
+        tracer: Tracer,
+        *,
+        timing: Timing,
+    ) -> None:
+        self._node_id = topology.node_id
+        self._topology = topology
+        self._locate = topology.locate
+        self._store = store
+        self._peers = peers
+        self._tracer = tracer
+        self._reader = reader
+        self._timing = timing
+        self._reply_epoch = 0
+        self.follow()
+
+    def follow(self) -> None:
+        """Take the replica sets of the topology's epoch."""
+        topology = self._topology
+        self._nodes = tuple(topology.nodes)
+        self._replica_sets = set(topology.groups)
+        is_moving = any(group.sides for group in self._replica_sets)
+        self._holds_all = len(topology.slots) == len(topology.groups) and not is_moving
+        # so many replicas are both a read and a write quorum of any path
+        self._quorum = max(group.both_quorums() for group in self._replica_sets)
+        everywhere = {node for node in self._nodes if all(node in group.nodes for group in self._replica_sets)}
+        self._has_only_own = everywhere if topology.epoch else set(self._nodes)
+        sides = (side for group in self._replica_sets for side in group.sides or (group,))
+        self._any_may_miss = min(len(side.nodes) - side.both_quorums() for side in sides)
+        held = Counter(node for group in topology.groups for node in group.nodes)
+        self._shares = {node: held[node] / len(topology.groups) for node in self._nodes}
+
+    def forget_replies(self) -> None:
+        """Ignore all replies so far: a node lost its disk, and may have sent some of them (spec: Meet)."""
+        self._reply_epoch += 1
+
+    async def page(
+        self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool = False
+    ) -> Listing:
+        """Up to `limit` paths that start with `prefix` and follow `after`; raises NoQuorum.
+
+        System paths are included only if the prefix asks for them. `with_older` includes the older versions of each
+        head, and every path that has versions. That can make a page large, so use a small limit then.
+        """
+        return await self._merge(wire.Scan(prefix, after, limit + 1, with_older, include_deleted))
+
+    async def objects(self, prefix: str, limit: int, after: str | None) -> Objects:
+        """As `page` without deleted paths and older versions, and faster where all answers have the same ballots."""
+        may_be_alike = self._holds_all and bool(prefix)  # else the answers have other slots, or system paths
+        scan = wire.Scan(prefix, after, limit + 1, False, with_tombstones=False, may_pack=True)
+        epoch = self._reply_epoch
+        pages = await self._scan(scan, by_share=True)
+        items = self._packed_alike(pages) if may_be_alike and epoch == self._reply_epoch else None
+        if items is None:
+            return summarised(await self._merge(scan, (epoch, pages)))
+        scans = tuple(page.rows.event for page in pages.values() if page.rows.event)
+        return Objects(items[:limit], items[limit - 1].path if len(items) > limit else None, scans)
+
+    def _packed_alike(self, pages: dict[str, _Page]) -> list[Summary] | None:
+        """This node's objects, if all answers are packed, and have the same ballots (spec: MayList)."""
+        own = pages[self._node_id].rows.packed if self._node_id in pages else None
+        if own is None or len(pages) < self._quorum or not pages.keys() <= self._has_only_own:
+            return None
+        others = (page.rows.packed for page in pages.values())
+        return packed.summaries(own) if all(each and each.ballots == own.ballots for each in others) else None
+
+    async def _merge(self, scan: wire.Scan, first: tuple[int, dict[str, _Page]] | None = None) -> Listing:
+        """A page of one path less than the scan asks for. `first` has answers to it, and their reply epoch."""
+        prefix, after, limit = scan.prefix, scan.after, scan.limit - 1
+        with_older, include_deleted = scan.with_older, scan.with_tombstones
+        with_system = prefix.startswith(SYSTEM_START)
+        items: list[tuple[str, Head]] = []
+        scans: tuple[str, ...] = ()
+        scan_limit, begin = limit + 1, after
+        while True:
+            scan = msgspec.structs.replace(scan, after=after, limit=scan_limit)
+            epoch, pages = first or (self._reply_epoch, await self._scan(scan, by_share=after == begin))
+            answers, first = {node: self._answer(node, page) for node, page in pages.items()}, None
+            merged = tuple(answer.event for answer in answers.values() if answer.event)
+            scan_limit = max(scan_limit, min(4 * scan_limit, SCAN_LIMIT_MAX))
+            horizon = min((answer.until for answer in answers.values() if answer.until is not None), default=None)
+            deleted = await self._take_deletions(answers, horizon)
+            # dictionaries keep the order, which makes sorting cheap; that of code points is that of UTF-8 bytes
+            reported = dict.fromkeys(chain.from_iterable((*each.ballots, *each.registers) for each in answers.values()))
+            paths = sorted(reported.keys() - deleted if deleted else reported)
+            if horizon is not None:
+                paths = paths[: bisect_right(paths, horizon.decode())]
+            if not prefix:
+                paths = [path for path in paths if not path.startswith(SYSTEM_START)]
+            settled = await self._settle(paths, answers)
+            if epoch != self._reply_epoch:
+                continue
+            scans += merged
+            for path, head in settled:
+                if head is not None and (include_deleted or not head.deleted or (with_older and head.version_ids)):
+                    items.append((path, head))
+            if len(items) > limit:
+                return Listing(items[:limit], items[limit - 1][0], scans)
+            if horizon is None:
+                return Listing(items, None, scans)
+            if sum(listed_bytes(head) for _, head in items) > PAGE_BYTES_MAX:
+                return Listing(items, items[-1][0], scans)
+            after = horizon.decode()
+            if not with_system and after.startswith(SYSTEM_START):
+                after = max(after, _SYSTEM_END, key=str.encode)  # never back
+
+    async def has_here(self, prefix: str) -> bool:
+        """Does this node itself have a path that starts with `prefix`? No other node is asked."""
+        rows = await self._store.scan(prefix, None, 1, with_tombstones=False)
+        return bool(rows.registers)
+
+    async def _scan(self, scan: wire.Scan, *, by_share: bool) -> dict[str, _Page]:
+        """The rows of enough nodes to include both quorums of every slot.
+
+        `by_share`: each is asked only for its likely part of the page. That is wrong for a node with rows of slots that
+        it has lost, so only the first scan of a page does so.
+        """
+        brief = msgspec.structs.replace(scan, with_heads=scan.with_tombstones or not self._holds_all)
+        own = asyncio.create_task(self._scan_at(self._node_id, scan, by_share))
+        others = (node for node in self._nodes if node != self._node_id)
+        scans = [own, *(asyncio.create_task(self._scan_at(node, brief, by_share)) for node in others)]
+        answers: dict[str, _Page] = {}
+        reasons: list[str] = []
+        try:
+            for finished in asyncio.as_completed(scans):
+                node, outcome = await finished
+                if isinstance(outcome, AmberioError):
+                    reasons.append(f"{node}: {outcome}")
+                    continue
+                answers[node] = outcome
+                if self._suffices(answers):
+                    return answers if brief.with_heads or self._node_id in answers else answers | await self._late(own)
+        finally:
+            for task in scans:
+                task.cancel()
+        raise NoQuorum(f"only {', '.join(answers) or 'none'} of the nodes answered the list: {'; '.join(reasons)}")
+
+    async def _late(self, own: asyncio.Task[tuple[str, _Page | AmberioError]]) -> dict[str, _Page]:
+        """This node's own answer, unless its disk fails or hangs. Then the others are asked for their heads."""
+        await asyncio.wait((own,), timeout=OWN_DISK_S)
+        answer = own.result()[1] if own.done() else None
+        return {self._node_id: answer} if isinstance(answer, _Page) else {}
+
+    async def _scan_at(self, node: str, scan: wire.Scan, by_share: bool) -> tuple[str, _Page | AmberioError]:
+        if by_share:
+            scan = msgspec.structs.replace(scan, limit=_likely_most(scan.limit, self._shares.get(node, 1.0)))
+        try:
+            if node == self._node_id:
+                rows = await answer_scan(self._store, self._tracer, scan)
+            else:
+                rows = await self._peers.scan(node, scan, self._timing.step_s)
+        except AmberioError as error:
+            return node, error
+        return node, _Page(scan, rows)
+
+    def _answer(self, node: str, page: _Page) -> _Answer:
+        scan, rows = page.scan, packed.unpacked(page.rows)
+        until = rows.end.encode() if rows.has_more else None
+        if node not in self._has_only_own:
+            rows = self._held_by(node, rows)
+        ballots = {path: register.accepted for path, register in rows.registers}
+        registers = dict(rows.registers) if scan.with_heads else {}
+        return _Answer(registers, rows.deletions, until, scan.with_tombstones, rows.event, ballots)
+
+    def _held_by(self, node: str, rows: Rows) -> Rows:
+        """The rows without those of slots that have moved away from the node."""
+        registers = [row for row in rows.registers if node in self._locate(row[0])[1].nodes]
+        deletions = [row for row in rows.deletions if node in self._locate(row[0])[1].nodes]
+        return msgspec.structs.replace(rows, registers=registers, deletions=deletions)
+
+    def _suffices(self, answers: dict[str, _Page]) -> bool:
+        """Has a quorum of every replica set answered? Many nodes may be missing, if they share none: a whole rack."""
+        if sum(node not in answers for node in self._nodes) <= self._any_may_miss:
+            return True  # without a look at each of perhaps a thousand sets
+        return all(group.is_quorum(answers) for group in self._replica_sets)
+
+    async def _take_deletions(self, answers: dict[str, _Answer], horizon: bytes | None) -> set[str]:
+        """The paths whose deletion is chosen, as a quorum reports it alike.
+
+        Other deletions are added to the registers, to be settled like any disagreement. A node that did not report a
+        deletion that others did may have skipped it, and is asked whether it has the same.
+        """
+        reports = Counter(
+            deletion
+            for answer in answers.values()
+            for deletion in answer.deletions
+            if horizon is None or deletion[0].encode() <= horizon
+        )
+        doubtful = {deletion for deletion, count in reports.items() if count < self._quorum}
+        if doubtful:
+            missing = {node: sorted(doubtful.difference(answer.deletions)) for node, answer in answers.items()}
+            calls = [self._having(node, deletions) for node, deletions in missing.items() if deletions]
+            for having in await asyncio.gather(*calls):
+                reports.update(having)
+        chosen = {path for (path, _), count in reports.items() if count >= self._quorum}
+        for answer in answers.values():
+            answer.registers.update((path, Register(at, at)) for path, at in answer.deletions if path not in chosen)
+        return chosen
+
+    async def _having(self, node: str, deletions: list[tuple[str, Ballot]]) -> list[tuple[str, Ballot]]:
+        """Those of the deletions that a node has accepted, in slots that it still holds."""
+        if node not in self._has_only_own:
+            deletions = [row for row in deletions if node in self._locate(row[0])[1].nodes]
+        try:
+            if node == self._node_id:
+                lacking = await self._store.lacking(deletions)
+            else:
+                lacking = await self._peers.lacking(node, deletions, self._timing.step_s)
+        except AmberioError:
+            return []
+        without = set(lacking)
+        return [deletion for deletion in deletions if deletion[0] not in without]
+
+    async def _settle(self, paths: list[str], answers: dict[str, _Answer]) -> list[tuple[str, Head | None]]:
+        heads = _alike(answers.values(), self._quorum)
+        unsettled = self._agree([path for path in paths if path not in heads], answers, heads)
+        if unsettled:
+            nodes = answers if len(unsettled) <= READS_AT_ONCE_MAX else self._nodes
+            await self._fill_in(unsettled, answers, nodes)
+            unsettled = self._agree(unsettled, answers, heads)
+        for first in range(0, len(unsettled), READS_AT_ONCE_MAX):
+            batch = unsettled[first : first + READS_AT_ONCE_MAX]
+            heads.update(zip(batch, await asyncio.gather(*(self._reader.head(path) for path in batch)), strict=True))
+        return [(path, heads[path]) for path in paths if path in heads]
+
+    def _agree(self, paths: list[str], answers: dict[str, _Answer], heads: dict[str, Head | None]) -> list[str]:
+        """Put into `heads` what a quorum of a path's replicas agrees on; returns the paths without agreement."""
+        unsettled = []
+        for path in paths:
+            agreed, head = _agreed(self._locate(path)[1], path, answers)
+            if agreed:
+                heads[path] = head
+            else:
+                unsettled.append(path)
+        return unsettled
+
+    async def _fill_in(self, paths: list[str], answers: dict[str, _Answer], nodes: Collection[str]) -> None:
+        """Ask those of the nodes that have not reported some of these paths what they have there.
+
+        Nodes that fail are not counted.
+        """
+        for node in nodes:
+            answers.setdefault(node, _Answer({}, [], None, is_complete=False))
+        missing: dict[str, list[str]] = {}
+        for path in paths:
+            for node in self._locate(path)[1].nodes:
+                if node in answers and not answers[node].is_complete and path not in answers[node].registers:
+                    missing.setdefault(node, []).append(path)
+        pages = await asyncio.gather(*(self._at(node, paths) for node, paths in missing.items()))
+        for (node, paths), rows in zip(missing.items(), pages, strict=True):
+            found = dict(rows.registers)
+            if not rows.has_more:
+                found = {path: found.get(path, Register()) for path in paths}
+            answers[node].registers.update(found)
+
+    async def _at(self, node: str, paths: list[str]) -> Rows:
+        try:
+            if node == self._node_id:
+                refuse_if_behind(self._store)
+                return await self._store.at(paths)
+            return await self._peers.at(node, paths, self._timing.step_s)
+        except AmberioError:
+            return Rows([], has_more=True)
+
+
+def _likely_most(paths: int, share: float) -> int:
+    """How many of so many paths a node with this share of the slots has at most, in all but rare cases.
+
+    Paths are hashed to slots, so the number is binomial. If there are more, the page takes another round trip.
+    """
+    mean = paths * share
+    return min(paths, ceil(mean + DEVIATIONS * (sqrt(mean) + 1)))
+
+
+def _alike(answers: Collection[_Answer], quorum: int) -> dict[str, Head | None]:
+    """The objects that a quorum reports at one ballot, if an answer has their heads (spec: MayList).
+
+    Only the answers of its replicas have a path. This is what `_agreed` would find, at a fraction of its cost.
+    """
+    first = max(answers, key=lambda answer: len(answer.registers))
+    found: Iterable[tuple[str, Register]]
+    if sum(each.ballots == first.ballots for each in answers) >= quorum:
+        found = first.registers.items()
+    else:
+        votes = Counter(chain.from_iterable(answer.ballots.items() for answer in answers))
+        rows = chain.from_iterable(answer.registers.items() for answer in answers)
+        found = ((path, register) for path, register in rows if votes[path, register.accepted] >= quorum)
+    return {path: register.head for path, register in found if register.head and not register.head.deleted}
+
+
+def _agreed(group: ReplicaSet, path: str, answers: dict[str, _Answer]) -> tuple[bool, Head | None]:
+    tally = read_tally(group)
+    for node in group.nodes:
+        answer = answers.get(node)
+        if answer is None:
+            continue
+        register = answer.registers.get(path)
+        if register is None:
+            if not answer.is_complete:
+                continue
+            register = Register()
+        tally.add(node, State(register.promised, register.accepted, register.head))
+    if tally.decided is None:
+        return False, None
+    # a deletion may be reported by its ballot only
+    return True, present(next((state.head for state in tally.decided[1].values() if state.head is not None), None))

@@ -1,0 +1,93 @@
+"""Reads buckets, uploads and control registers from memory while a quorum of replicas allows it. Spec: Leases.tla.
+
+Such a read is linearizable like any other, and costs no message. A lease that is in use is renewed in the background.
+Without one, a read asks the replicas as usual. Their side is `impl/node/replica/grants.py`.
+"""
+
+import asyncio
+import contextlib
+from collections import OrderedDict
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+import msgspec
+
+from impl.environment import Clock
+from impl.errors import AmberioError
+from impl.model import Head
+from impl.node.coordinator.reader import Known
+from impl.protocol.read_leases import LEASE_S
+
+RENEW_AFTER_S: Final = LEASE_S / 2
+HELD_MAX: Final = 1024
+"""The most leases at a time; each may hold an inline body."""
+
+
+class _Lease(msgspec.Struct):
+    """The result of a read, and the wall clock from before it."""
+
+    known: Known
+    began_ms: int
+    is_renewed: bool = False
+
+
+class ReadLeases:
+    """The leases that this node holds. `read` is a quorum read that asks for one."""
+
+    def __init__(self, read: Callable[[str], Awaitable[Known]], clock: Clock) -> None:
+        self._read = read
+        self._clock = clock
+        self._held: OrderedDict[str, _Lease] = OrderedDict()
+        # reads in progress that may still become leases, each with its path
+        self._asking: dict[object, str] = {}
+        self._renewals: dict[asyncio.Task[None], None] = {}
+
+    async def head(self, path: str) -> Head | None:
+        """The head of a path; mostly the same object while it does not change. Raises NoQuorum."""
+        lease = self._held.get(path)
+        if lease is None or (age_s := self._age_s(lease)) >= LEASE_S:
+            return await self._ask(path)
+        if age_s >= RENEW_AFTER_S and not lease.is_renewed:
+            lease.is_renewed = True
+            task = asyncio.get_running_loop().create_task(self._renew(path))
+            self._renewals[task] = None
+            task.add_done_callback(self._renewals.pop)
+        return lease.known.head
+
+    def release(self, path: str) -> None:
+        """Give up the lease of a path, and any grant that is still on its way (spec: Release)."""
+        self._held.pop(path, None)
+        self._asking = {read: asked for read, asked in self._asking.items() if asked != path}
+
+    async def close(self) -> None:
+        """Cancel the renewals in progress."""
+        for task in tuple(self._renewals):
+            task.cancel()
+        await asyncio.gather(*self._renewals, return_exceptions=True)
+
+    def _age_s(self, lease: _Lease) -> float:
+        """By the clock that has advanced more: the monotonic one stands still while a machine is suspended."""
+        return max(self._clock.monotonic_s() - lease.known.began_s, (self._clock.now_ms() - lease.began_ms) / 1000)
+
+    async def _ask(self, path: str) -> Head | None:
+        read, began_ms = object(), self._clock.now_ms()
+        self._asking[read] = path
+        try:
+            known = await self._read(path)
+        finally:
+            is_recalled = self._asking.pop(read, None) is None
+        if known.is_granted and not is_recalled:
+            self._hold(path, _Lease(known, began_ms))
+        return known.head
+
+    def _hold(self, path: str, lease: _Lease) -> None:
+        before = self._held.pop(path, None)
+        if before is not None and before.known.head == lease.known.head:
+            lease.known = msgspec.structs.replace(lease.known, head=before.known.head)
+        self._held[path] = lease
+        if len(self._held) > HELD_MAX:
+            self._held.popitem(last=False)
+
+    async def _renew(self, path: str) -> None:
+        with contextlib.suppress(AmberioError):  # the lease runs out, and the next request gets the error
+            await self._ask(path)

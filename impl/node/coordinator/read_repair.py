@@ -1,0 +1,113 @@
+"""Read repair: when a read finds a stale replica, that replica is notified and heals the path. The read does not wait.
+
+This runs in the background and is bounded. What exceeds the bounds is dropped, as the next comparison of digests
+(healer.py) finds it too. Most stale replies come from replicas that the write has not reached yet. So a replica is
+notified a little later, once for all reads in between, and checks before it heals. A replica that did not answer is
+notified as well, as it may have missed more; one that cannot be reached compares when it is back.
+"""
+
+import asyncio
+from collections.abc import Coroutine, Iterator
+from typing import Any, Final
+
+from prometheus_client import Metric
+from prometheus_client.registry import Collector
+
+from impl import metrics
+from impl.cluster.peers import Peers
+from impl.environment import Clock
+from impl.errors import AmberioError
+from impl.model import Ballot
+from impl.node.limits import Timing
+from impl.node.maintenance.healer import Healed, Healer
+from impl.node.topology import Topology
+
+NOTICES_MAX: Final = 64
+"""Notices to other nodes that may be in flight at once."""
+HEALING_MAX: Final = 256
+"""Paths of this node that may be healed at once because of a notice."""
+WAIT_S: Final = 0.2
+
+
+class ReadRepair(Collector):
+    """Notifies other nodes that they are behind on a path, and heals a path when this node gets such a notice."""
+
+    def __init__(
+        self, topology: Topology, healer: Healer, peers: Peers, *, clock: Clock, timing: Timing, is_enabled: bool
+    ) -> None:
+        self._node_id = topology.node_id
+        self._locate = topology.locate
+        self._peers = peers
+        self._healer = healer
+        self._clock = clock
+        self._timing = timing
+        self._is_enabled = is_enabled
+        self._tasks: dict[tuple[str, str], asyncio.Task[None]] = {}
+        self._found = 0
+        self._notified = 0
+        self._stale = 0
+        self._dropped = 0
+
+    def is_behind(self, node: str, path: str, source: str, chosen: Ballot) -> None:
+        """A read found that `node` has not accepted what `source` has, at this ballot."""
+        if not self._is_enabled:
+            return
+        self._found += 1
+        if node == self._node_id:
+            self._heal_soon(path, source, chosen, WAIT_S)
+        elif self._has_room(node, path, NOTICES_MAX):
+            self._begin(node, path, self._notify(node, path, source, chosen))
+
+    def on_report(self, path: str, source: str, chosen: Ballot) -> None:
+        """Another node reports that this one is behind on a path: heal it soon, from `source`."""
+        group = self._locate(path)[1].nodes
+        if self._is_enabled and source != self._node_id and {source, self._node_id} <= set(group):
+            self._heal_soon(path, source, chosen, 0.0)
+
+    def _heal_soon(self, path: str, source: str, chosen: Ballot, wait_s: float) -> None:
+        if self._has_room(self._node_id, path, HEALING_MAX):
+            self._stale += 1
+            self._begin(self._node_id, path, self._heal(path, source, chosen, wait_s))
+
+    async def close(self) -> None:
+        """Stop; what is not healed now is found again."""
+        tasks = tuple(self._tasks.values())
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    def collect(self) -> Iterator[Metric]:
+        """The metrics of read repair, for Prometheus."""
+        yield metrics.READ_REPAIR_FOUND.of(self._found)
+        yield metrics.READ_REPAIR_NOTICES.of(self._notified)
+        yield metrics.READ_REPAIR_STALE.of(self._stale)
+        yield metrics.READ_REPAIR_DROPPED.of(self._dropped)
+
+    def _has_room(self, node: str, path: str, most: int) -> bool:
+        if (node, path) in self._tasks:
+            return False
+        is_own = node == self._node_id
+        if sum((other == self._node_id) == is_own for other, _ in self._tasks) < most:
+            return True
+        self._dropped += 1
+        return False
+
+    def _begin(self, node: str, path: str, work: Coroutine[Any, Any, None]) -> None:
+        task = asyncio.get_running_loop().create_task(work)
+        self._tasks[node, path] = task
+        task.add_done_callback(lambda _: self._tasks.pop((node, path), None))
+
+    async def _notify(self, node: str, path: str, source: str, chosen: Ballot) -> None:
+        await self._clock.sleep(WAIT_S)
+        try:
+            await self._peers.report_behind(node, path, source, chosen, self._timing.step_s)
+        except AmberioError:
+            return  # the node compares digests when it is back
+        self._notified += 1
+
+    async def _heal(self, path: str, source: str, chosen: Ballot, wait_s: float) -> None:
+        await self._clock.sleep(wait_s)
+        try:
+            await self._healer.heal(source, [(path, chosen)], Healed())
+        except AmberioError:
+            return  # the next comparison of digests heals it

@@ -1,0 +1,58 @@
+"""Fresh ballots that never repeat, neither after a restart nor in a later life of a node that lost its disk.
+
+*After a restart*: rounds are reserved durably, in blocks, before they are used. *In a later life*: each life has rounds
+of its own. Those of life n are the numbers whose binary form ends in exactly n - 1 zeros (1, 3, 5... then 2, 6, 10...
+then 4, 12, 20...). So no life reuses a round of an earlier one, even though the disk has forgotten them, and each life
+has a round above any other. Giving each life a range of its own (`life << 40`) would not do: an early life that climbs
+above other ballots would end up in the range of a later one.
+
+Before format 4 of the data, every number was used. A later life may therefore repeat rounds that a node used until
+then.
+"""
+
+from impl.model import Ballot
+from impl.node.limits import ROUNDS_BLOCK
+from impl.storage.interface import LifeRecord
+
+
+class Rounds:
+    """Issues the ballots of one life of a node. Rounds of a block that a crash leaves unused are skipped."""
+
+    def __init__(self, node_id: str, store: LifeRecord) -> None:
+        self._node_id = node_id
+        self._store = store
+        self._life = store.life
+        self._next = self._own(1)
+        self._limit = 0
+
+    async def open(self) -> None:
+        assert self._life > 0, "a node that does not know its life must propose nothing"
+        count = self._block
+        first = await self._store.reserve_rounds(count)
+        self._next, self._limit = self._own(first), first + count
+
+    async def fresh(self, above: Ballot) -> Ballot:
+        """A ballot of this node that was never used, above `above`."""
+        self._next = max(self._next, self._own(above.round + 1))
+        while self._next >= self._limit:
+            # concurrent calls may move both while this one waits, so only what was requested here counts
+            count = self._next - self._limit + self._block
+            first = await self._store.reserve_rounds(count)
+            self._limit = max(self._limit, first + count)
+            self._next = max(self._next, self._own(first))
+        ballot = Ballot(self._next, self._node_id)
+        self._next += self._step
+        return ballot
+
+    @property
+    def _step(self) -> int:
+        """The distance between two rounds of this life."""
+        return 1 << self._life
+
+    @property
+    def _block(self) -> int:
+        return ROUNDS_BLOCK * self._step
+
+    def _own(self, at_least: int) -> int:
+        """The first round of this life that is not below `at_least`."""
+        return at_least + (self._step // 2 - at_least) % self._step

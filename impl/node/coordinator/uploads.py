@@ -1,0 +1,355 @@
+"""Stores bodies too large for a head: cut into parts, each durable on a write quorum before any head refers to it.
+
+Where the configuration says so, a part is stored as a stripe of shards instead (impl/node/erasure).
+
+Memory is bounded, whatever the size and number of objects. An upload holds the part that is being filled and up to
+PARTS_IN_FLIGHT_MAX more, a download the part that is being sent and the next one. All together have a limit, which they
+share fairly (`impl/budget.py`).
+"""
+
+import asyncio
+import contextlib
+import hashlib
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
+from functools import partial
+from typing import Final, Protocol
+
+from impl.budget import Budget
+from impl.cluster.peers import Peers
+from impl.errors import (
+    AmberioError,
+    ArchiveCorrupted,
+    ArchiveError,
+    BadBytes,
+    BodyCutShort,
+    NeverWritten,
+    NoQuorum,
+    NotInArchive,
+    ReplacedMeanwhile,
+    TooLarge,
+)
+from impl.model import INLINE_BODY_BYTES_MAX, PART_BYTES, Code, Head, PartRef, ReplicaSet, Stored
+from impl.node.coordinator.cutting import Cutter
+from impl.node.coordinator.lent_part import GOING_ON_S, PIECE_BYTES, LentPart
+from impl.node.coordinator.spreading import Spreading
+from impl.node.limits import USUAL_MEMORY, Memory, Timing
+from impl.storage.parts import PartStore, sha256
+
+HEDGE_S: Final = 1.0
+"""How long to wait for a part from one replica before the next one is asked, too."""
+
+Source = Callable[[PartRef], Awaitable[bytes]]
+"""Fetches a part that no replica has from elsewhere; its digest is verified already."""
+
+
+class BodySource(Protocol):
+    """A request body as it arrives. `size_bytes` is None if the client did not declare it."""
+
+    size_bytes: int | None
+
+    async def read(self) -> bytes:
+        """The next piece, b"" at the end; raises BodyCutShort if the client stops before its declared length."""
+        ...
+
+
+class Stripes(Protocol):
+    """See impl/node/erasure/stripes.py."""
+
+    def code_of(self, path: str, slot: int) -> Code | None: ...
+    async def try_to_store(self, slot: int, stripe: PartRef, chunks: Sequence[bytes]) -> bool: ...
+    async def store(self, slot: int, stripe: PartRef, chunks: Sequence[bytes], *, whole: bool = False) -> None: ...
+    async def read(self, slot: int, stripe: PartRef, span: range, source: Source | None = None) -> bytes: ...
+
+
+def inline(body: bytes) -> Stored:
+    """A small body as it is stored in the head; its ETag is the first 128 bits of its SHA-256."""
+    return Stored(body, (), len(body), hashlib.sha256(body).hexdigest()[:32])
+
+
+async def unless_replaced(
+    path: str,
+    head: Head,
+    body: AsyncGenerator[bytes | memoryview, None],
+    look: Callable[[str], Awaitable[Head | None]],
+) -> AsyncGenerator[bytes | memoryview, None]:
+    """Yield the body. If a part is missing only because the object was replaced meanwhile, raise ReplacedMeanwhile.
+
+    That includes a write that keeps the body as an older version: an evicted part then moves from the archive to the
+    disks, and the read may have missed it in both places. It also includes a change of the body's code.
+    """
+    async with contextlib.aclosing(body):
+        try:
+            async for piece in body:
+                yield piece
+        except BadBytes:
+            now = await look(path)
+            if now is not None and now.generation == head.generation and not _is_recoded(head, now):
+                raise
+            raise ReplacedMeanwhile(f"{path!r} was replaced while its body was read; ask again") from None
+
+
+class Uploads:
+    """Splits bodies into parts, and reads them back."""
+
+    def __init__(
+        self,
+        node_id: str,
+        parts: PartStore,
+        peers: Peers,
+        *,
+        timing: Timing,
+        object_bytes_max: int,
+        memory: Memory = USUAL_MEMORY,
+        prefer: Callable[[Sequence[str]], Sequence[str]] = lambda nodes: nodes,
+    ) -> None:
+        """`prefer` sorts nodes, those most likely to answer first."""
+        self._node_id = node_id
+        self._parts = parts
+        self._peers = peers
+        self._timing = timing
+        self._object_bytes_max = object_bytes_max
+        self._prefer = prefer
+        self.current: Callable[[int, ReplicaSet], ReplicaSet] = lambda slot, group: group
+        """The replica set that a slot has by now: it may move while a body is on its way."""
+        self.stripes: Stripes
+        self._spreading = Spreading(self._put_at, timing.part_s)
+        self._write_room = Budget(memory.uploads_bytes_max, "bytes for uploads")
+        self._read_room = Budget(memory.downloads_bytes_max, "bytes for downloads")
+
+    def in_use(self) -> Mapping[str, Callable[[], int]]:
+        """The resources that uploads and downloads share (in_use.py)."""
+        return {
+            "upload_bytes": lambda: self._write_room.held_bytes,
+            "download_bytes": lambda: self._read_room.held_bytes,
+            "bytes_to_replicas": lambda: self._spreading.in_flight_bytes,
+        }
+
+    async def store(
+        self,
+        source: BodySource,
+        slot: int,
+        group: ReplicaSet,
+        inline_bytes_max: int = INLINE_BODY_BYTES_MAX,
+        path: str = "",
+    ) -> Stored:
+        """Read the body to its end and make it durable; with a `path`, in the code that is configured for that.
+
+        A body above `inline_bytes_max` (at most INLINE_BODY_BYTES_MAX) is stored in parts, a smaller one in the head.
+        Raises NoQuorum, DiskFull, TooLarge, BodyCutShort, Overloaded.
+        """
+
+        async def put(digest: str, chunks: Sequence[bytes], size_bytes: int) -> Code | None:
+            code = self.stripes.code_of(path, slot) if path else None
+            if code is not None and await self.stripes.try_to_store(slot, PartRef(digest, size_bytes, code), chunks):
+                return code
+            stored_on = None
+            while stored_on != (now := self.current(slot, group)):
+                await self._spreading.put(slot, now, digest, chunks, size_bytes)
+                stored_on = now
+            return None
+
+        cutter = Cutter(self._write_room, self._timing.request_s, put, inline_bytes_max)
+        try:
+            while chunk := await source.read():
+                if cutter.size_bytes + len(chunk) > self._object_bytes_max:
+                    raise TooLarge(f"the body is over {self._object_bytes_max} bytes; raise limits.object_bytes_max")
+                await cutter.add(chunk)
+            size_bytes = cutter.size_bytes
+            if source.size_bytes is not None and source.size_bytes != size_bytes:
+                raise BodyCutShort(
+                    f"the body ended after {size_bytes} of {source.size_bytes} bytes; nothing was written"
+                )
+            whole = cutter.whole
+            return await cutter.finish() if whole is None else inline(whole)
+        finally:
+            cutter.close()
+
+    async def _put_at(self, node: str, slot: int, digest: str, chunks: Sequence[bytes]) -> None:
+        if node == self._node_id:
+            await self._parts.put(slot, digest, chunks, verified=True)
+        else:
+            await self._peers.put_part(node, slot, digest, chunks, self._timing.part_s)
+
+    async def read(
+        self, slot: int, group: ReplicaSet, head: Head, start: int, end: int, source: Source | None = None
+    ) -> AsyncGenerator[bytes | memoryview, None]:
+        """The bytes [start, end) of a body in parts; each part is verified, and the next one read ahead.
+
+        A part that no replica has any more comes from `source`, and is stored here again. Raises Overloaded if there is
+        no memory for a part: soon for the first piece, later only after GOING_ON_S, when the client would have given
+        up.
+        """
+        wanted = _overlapping(head.parts, start, end)
+        wait_s = self._timing.request_s
+        current: LentPart | None = None
+        ahead: LentPart | None = None
+
+        def lend(ref: PartRef, first: int, last: int) -> LentPart:
+            if ref.code is not None:  # to decode any of it takes as many bytes as the whole has
+                some = partial(self.stripes.read, slot, ref, range(first, last), source)
+                return LentPart(self._read_room, range(first, last), some, ref.size_bytes)
+            whole = partial(self._part, slot, group, ref, source)
+            if self._node_id not in group.nodes or ref.digest not in self._parts.verified:
+                return LentPart(self._read_room, range(ref.size_bytes), whole)
+
+            async def span() -> bytes:
+                return await self._parts.get_span(slot, ref.digest, range(first, last)) or (await whole())[first:last]
+
+            return LentPart(self._read_room, range(first, last), span)
+
+        try:
+            for index, (ref, first, last) in enumerate(wanted):
+                current, ahead = ahead or lend(ref, first, last), None
+                for at in range(first, last, PIECE_BYTES):
+                    piece = await current.piece(at, min(at + PIECE_BYTES, last), wait_s)
+                    wait_s = GOING_ON_S
+                    if ahead is None and index + 1 < len(wanted):
+                        ahead = lend(*wanted[index + 1])
+                        ahead.read_ahead()
+                    yield piece
+                current.close()
+        finally:
+            for part in (current, ahead):
+                if part is not None:
+                    part.close()
+
+    async def have(self, slot: int, group: ReplicaSet, refs: Sequence[PartRef], source: Source | None = None) -> None:
+        """Ensure that these parts are here and valid; fetch missing ones. Raises BadBytes, NoQuorum, DiskFull."""
+        loan = self._read_room.loan(lambda: True)
+        for ref in refs:
+            try:
+                await loan.take(PART_BYTES, self._timing.part_s)
+                await self._part(slot, group, ref, source, must_keep=True)
+            finally:
+                loan.give_back()
+
+    async def spread_again(self, slot: int, group: ReplicaSet, ref: PartRef, source: Source | None) -> None:
+        """Store a part again in the form that `ref` names, from any verified copy; `source` is the last resort.
+
+        On return it is as durable as after a write. Raises BadBytes, NoQuorum, DiskFull, Overloaded.
+        """
+        loan = self._read_room.loan(lambda: True)
+        try:
+            await loan.take(PART_BYTES, self._timing.part_s)
+            if ref.code is None:
+                part = await self._part(slot, group, ref, source)
+                await self._spreading.put(slot, self.current(slot, group), ref.digest, [part], len(part))
+            else:
+                await self.stripes.store(slot, ref, [await self.stripes.read(slot, ref, range(ref.size_bytes), source)])
+        finally:
+            loan.give_back()
+
+    async def recode(self, slot: int, group: ReplicaSet, ref: PartRef, code: Code | None) -> PartRef:
+        """Store a part again: as a whole stripe with this code, or replicated. Raises BadBytes, NoQuorum, DiskFull."""
+        if ref.code is None:
+            part = await self._part(slot, group, ref, None)
+        else:
+            part = await self.stripes.read(slot, ref, range(ref.size_bytes))
+            if await asyncio.to_thread(sha256, [part]) != ref.digest:
+                raise BadBytes(f"the shards of part {ref.digest} have other bytes")
+        recoded = PartRef(ref.digest, ref.size_bytes, code)
+        if code is None:
+            await self._spreading.put(slot, group, ref.digest, [part], len(part))
+        else:
+            await self.stripes.store(slot, recoded, [part], whole=True)
+        return recoded
+
+    async def _part(
+        self, slot: int, group: ReplicaSet, ref: PartRef, source: Source | None, must_keep: bool = False
+    ) -> bytes:
+        """One part, verified: from our own disk, else from a replica or `source`, and then stored here, too."""
+        group = self.current(slot, group)
+        reasons = []
+        is_lost = True
+        if self._node_id in group.nodes:
+            try:
+                part = await self._parts.get(slot, ref.digest)
+                if must_keep:  # it may be there, and its name not yet durable
+                    await self._parts.put(slot, ref.digest, [part], verified=True)
+                return part
+            except AmberioError as error:
+                # missing, or rotten (the store has counted it and moved it aside), or the disk fails: ask the others
+                is_lost = isinstance(error, NeverWritten | BadBytes)
+                reasons.append(f"{self._node_id}: {error}")
+        others = self._prefer([node for node in group.nodes if node != self._node_id])
+        async with contextlib.aclosing(_hedged(others, partial(self._fetch, slot, ref.digest))) as answers:
+            async for node, answer in answers:
+                if isinstance(answer, AmberioError):
+                    is_lost = is_lost and isinstance(answer, NeverWritten | BadBytes)
+                    reasons.append(f"{node}: {answer}")
+                    continue
+                if must_keep:
+                    await self._parts.put(slot, ref.digest, answer, verified=True)
+                else:
+                    await self._keep(slot, group, ref, answer)
+                return b"".join(answer)
+        if source is not None:
+            try:
+                part = await source(ref)
+                if must_keep:
+                    await self._parts.put(slot, ref.digest, [part], verified=True)
+                else:
+                    await self._keep(slot, group, ref, [part])
+                return part
+            except ArchiveError as error:
+                is_lost = is_lost and isinstance(error, NotInArchive | ArchiveCorrupted)
+                reasons.append(f"the archive: {error}")
+        message = f"part {ref.digest} could not be had: {'; '.join(reasons)}"
+        raise BadBytes(message) if is_lost else NoQuorum(message)
+
+    async def _fetch(self, slot: int, digest: str, node: str) -> list[bytes]:
+        """A part from another replica, verified."""
+        chunks = await self._peers.get_part(node, slot, digest, self._timing.part_s)
+        if await asyncio.to_thread(sha256, chunks) != digest:
+            self._peers.distrust(node, f"part {digest} came with other bytes")
+            raise BadBytes(f"{node} sent wrong bytes for part {digest}")
+        return chunks
+
+    async def _keep(self, slot: int, group: ReplicaSet, ref: PartRef, chunks: list[bytes]) -> None:
+        """Store a part here, too, if this node is a replica of it; a failure to do so does not matter."""
+        if self._node_id in group.nodes:
+            with contextlib.suppress(AmberioError):
+                await self._parts.put(slot, ref.digest, chunks, verified=True)
+
+
+async def _hedged(
+    nodes: Sequence[str], fetch: Callable[[str], Awaitable[list[bytes]]]
+) -> AsyncGenerator[tuple[str, list[bytes] | AmberioError], None]:
+    """Yield the nodes' answers as they arrive. Each node is asked once those before it failed, or took HEDGE_S."""
+
+    async def ask(node: str) -> tuple[str, list[bytes] | AmberioError]:
+        try:
+            return node, await fetch(node)
+        except AmberioError as error:
+            return node, error
+
+    left = list(nodes)
+    pending: list[asyncio.Task[tuple[str, list[bytes] | AmberioError]]] = []
+    try:
+        while left or pending:
+            if left:
+                pending.append(asyncio.create_task(ask(left.pop(0))))
+            await asyncio.wait(pending, timeout=HEDGE_S if left else None, return_when=asyncio.FIRST_COMPLETED)
+            answered, pending = [task for task in pending if task.done()], [task for task in pending if not task.done()]
+            for task in answered:
+                yield task.result()
+    finally:
+        for task in pending:
+            task.cancel()
+
+
+def _is_recoded(read: Head, now: Head) -> bool:
+    version = now.at(read.version)
+    return version is not None and version.parts != read.parts
+
+
+def _overlapping(parts: tuple[PartRef, ...], start: int, end: int) -> list[tuple[PartRef, int, int]]:
+    """The parts that contain [start, end), each with the range inside it."""
+    overlapping = []
+    offset = 0
+    for ref in parts:
+        first, last = max(start - offset, 0), min(end - offset, ref.size_bytes)
+        if first < last:
+            overlapping.append((ref, first, last))
+        offset += ref.size_bytes
+    return overlapping

@@ -1,0 +1,177 @@
+"""Deletes this node's shards that nothing needs. Spec: MarkShard, CollectShard and RetireShard.
+
+A shard is garbage once every replica of its slot has no use for its stripe, and no unfinished upload names it. It is
+marked in one pass, and deleted in a later one if that still holds. The grace period in between gives a write the time
+to get its head accepted with all its shards. If a write takes longer, it has fewer spare shards until they are
+repaired, or is refused (names.py). Nothing is collected while the membership changes.
+"""
+
+import asyncio
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from impl.bodies import shard
+from impl.cluster.epochs import Epochs
+from impl.environment import Clock
+from impl.errors import AmberioError
+from impl.node.coordinator.lister import Lister
+from impl.node.erasure.calls import Ask, DenyStripes, FindShards, Found, RetireShard
+from impl.node.erasure.holder import Key, Mark, causes, shape, traced
+from impl.node.erasure.holders import Holders, Seen
+from impl.node.erasure.homes import Homes
+from impl.node.erasure.totals import Totals
+from impl.node.maintenance.garbage_collector import uploaded
+from impl.protocol import stripe_events as events
+
+SLOTS_AT_ONCE: Final = 64
+ASKS_MAX: Final = 50_000
+"""Stripes in one call, for which a replica reads all its registers once."""
+
+MARKS_MAX: Final = 100_000
+"""Shards that may wait for the end of their grace period; further garbage waits for them."""
+
+Denials = dict[str, str]
+"""The replicas that have no use for a stripe, with their trace events."""
+
+
+class Garbage:
+    """Finds out which stripes nothing names."""
+
+    def __init__(self, holders: Holders, lister: Lister, epochs: Epochs, clock: Clock) -> None:
+        self._clock = clock
+        self._holders = holders
+        self._lister = lister
+        self._epochs = epochs
+
+    async def among(self, asks: Sequence[Ask]) -> tuple[list[Denials | None], float]:
+        """For each of up to ASKS_MAX stripes, the denials of all its replicas; None if it may be needed.
+
+        Also returns when the uploads were listed.
+        """
+        membership = self._epochs.current
+        denials: list[Denials] = [{} for _ in asks]
+
+        async def ask_replica(node: str) -> None:
+            own = [at for at, ask in enumerate(asks) if node in membership.groups[ask.slot].nodes]
+            call = DenyStripes([asks[at] for at in own], membership.epoch)
+            for answer in (await self._holders.ask_all([node] if own else [], call, list[str | None])).values():
+                for at, event in zip(own, answer, strict=True):
+                    if event is not None:
+                        denials[at][node] = event
+
+        if asks and membership.is_settled:
+            await asyncio.gather(*map(ask_replica, membership.serving))
+        is_denied = [len(of) == len(membership.groups[ask.slot].nodes) for ask, of in zip(asks, denials, strict=True)]
+        unnamed, listed_s = {ask.stripe for at, ask in enumerate(asks) if is_denied[at]}, self._clock.monotonic_s()
+        if unnamed:
+            async for refs in uploaded(self._lister):
+                unnamed -= refs
+        found = [denials[at] if is_denied[at] and ask.stripe in unnamed else None for at, ask in enumerate(asks)]
+        return found, listed_s
+
+
+class Collector:
+    """The deletions of one node. `grace_s` returns the grace period."""
+
+    def __init__(
+        self,
+        holders: Holders,
+        garbage: Garbage,
+        homes: Homes,
+        epochs: Epochs,
+        totals: Totals,
+        *,
+        clock: Clock,
+        grace_s: Callable[[], float],
+    ) -> None:
+        self._holders = holders
+        self._own = holders.own
+        self._garbage = garbage
+        self._homes = homes
+        self._epochs = epochs
+        self._totals = totals
+        self._clock = clock
+        self._grace_s = grace_s
+
+    async def look(self) -> None:
+        """Judge every shard of this node once. Raises AmberioError."""
+        keys: list[Key] = []
+        gone = dict(self._own.marks)
+        slots = range(len(self._epochs.current.groups))
+        for first in range(0, len(slots), SLOTS_AT_ONCE):
+            keys += (await self._own.listed(slots[first : first + SLOTS_AT_ONCE])).names
+            while len(keys) >= ASKS_MAX or (keys and first + SLOTS_AT_ONCE >= len(slots)):
+                for key in keys[:ASKS_MAX]:
+                    gone.pop(key, None)
+                await self._judge(keys[:ASKS_MAX])
+                del keys[:ASKS_MAX]
+        for mark in gone.values():
+            self._own.unmark(mark)
+
+    async def retire(self, call: RetireShard) -> bool:
+        """Delete a copy that is not among the target, once all of that is verified; False if it is kept."""
+        mark = self._own.mark((call.slot, shard.name_of(call.stripe, call.index)))
+        if mark is None:
+            return False
+        try:
+            nodes, verified = self._homes.active, await self._verify(call, mark)
+            if len(verified) < len(call.target) or len({node for node, _ in verified}) < min(len(verified), nodes):
+                return False
+            retired = events.RetireShard(
+                stripe=traced(call.slot, call.stripe),
+                task=mark.task,
+                cause=causes(*verified.values()),
+                index=call.index,
+                code=shape(call.stripe),
+                target=tuple(verified),
+                nodes=nodes,
+            )
+            is_deleted = await self._own.delete(mark, retired)
+        finally:
+            self._own.unmark(mark)
+        self._totals.shards["retired"] += is_deleted
+        return is_deleted
+
+    async def _verify(self, call: RetireShard, mark: Mark) -> Seen:
+        verified: Seen = {}
+        for node, index in call.target:
+            ask = Ask(call.slot, call.stripe, mark.task, mark.event, (index,))
+            (found,) = await self._holders.ask(node, FindShards([ask], verifies=True), list[Found])
+            verified.update({(node, at): found.event for at in found.indexes})
+        return verified
+
+    async def _judge(self, keys: Sequence[Key]) -> None:
+        began_s = self._clock.monotonic_s()
+        marks = {key: self._own.marks.get(key) for key in keys}
+        due = {key: mark for key, mark in marks.items() if mark and began_s - mark.since_s >= self._grace_s()}
+        asks = {}
+        for key in keys:
+            if found := shard.named(key[1]):
+                asks[key] = (
+                    Ask(key[0], found[0], due[key].task, due[key].event) if key in due else Ask(key[0], found[0])
+                )
+        answers, listed_s = await self._garbage.among(list(asks.values()))
+        denials = dict(zip(asks, answers, strict=True))
+        for key in keys:
+            denied = denials.get(key, {})  # any other file was left by an interrupted write
+            if denied is None:
+                continue  # a mark stays, as a replica may only have been down: to accept a head would have removed it
+            if key not in self._own.marks:
+                if len(self._own.marks) < MARKS_MAX:
+                    self._own.mark(key)
+            # the record of an upload's part is written without a check, so what is known of those must be recent
+            elif key in due and self._clock.monotonic_s() - listed_s <= self._grace_s() / 2:
+                await self._collect(due[key], denied)
+
+    async def _collect(self, mark: Mark, denied: Denials) -> None:
+        event = None
+        if found := shard.named(mark.key[1]):
+            stripe, cause = traced(mark.key[0], found[0]), causes(*denied.values())
+            replicas = self._epochs.current.groups[mark.key[0]].nodes
+            if set(replicas) != denied.keys():
+                return
+            event = events.CollectShard(stripe=stripe, task=mark.task, cause=cause, index=found[1], replicas=replicas)
+        try:
+            self._totals.shards["collected"] += await self._own.delete(mark, event)
+        except AmberioError:
+            self._own.unmark(mark)  # one bad disk must not keep the others full

@@ -1,0 +1,128 @@
+"""Recodes bodies that are not stored as the configuration now says, while they are read and written.
+
+These are bodies from before a rule was changed, and those that were replicated because too few nodes were up. A part is
+read, and stored in its new form, every shard of it. Then a round of the register puts the new form in the place of the
+old one, in whichever versions have these bytes by then. To the register that round is a read, so generations, etags
+and locks stay as they are. The old form is collected once no head names it.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+import structlog
+
+from impl.cluster.epochs import Epochs
+from impl.cluster.liveness import Liveness
+from impl.errors import AmberioError, BadBytes
+from impl.model import PART_BYTES, UPLOAD_PARTS_START, Code, Head, PartRef
+from impl.node.erasure.holders import Holders
+from impl.node.erasure.homes import Homes
+from impl.node.erasure.repairer import HINTS_MAX, Pace
+from impl.node.erasure.totals import Totals
+from impl.node.node import Requests
+from impl.node.topology import Topology
+from impl.protocol.change import Change
+from impl.storage.interface import Upkeep
+
+PAGE: Final = 500
+REGISTER_BYTES: Final = 512
+"""What reading a register counts against the rate."""
+PARTS_AT_ONCE: Final = 128
+"""Parts for each round of the register. Until then only the grace period protects their new form: so at a low rate,
+there are fewer."""
+
+log = structlog.get_logger(__name__)
+
+
+class Converter:
+    """Converts the bodies of the slots whose first live replica this node is."""
+
+    def __init__(
+        self,
+        topology: Topology,
+        store: Upkeep,
+        requests: Requests,
+        holders: Holders,
+        homes: Homes,
+        totals: Totals,
+        *,
+        epochs: Epochs,
+        pace: Pace,
+        liveness: Liveness,
+        grace_s: Callable[[], float],
+    ) -> None:
+        self._topology = topology
+        self._store = store
+        self._requests = requests
+        self._holders = holders
+        self._homes = homes
+        self._totals = totals
+        self._epochs = epochs
+        self._pace = pace
+        self._liveness = liveness
+        self._grace_s = grace_s
+        self._hints: dict[str, None] = {}
+
+    def hint(self, path: str, head: Head) -> None:
+        """This replica has just accepted a head, which a pass may have missed. What exceeds HINTS_MAX waits for one."""
+        if len(self._hints) < HINTS_MAX and self._others(path, self._topology.locate(path)[0], head):
+            self._hints[path] = None
+
+    async def follow_hints(self) -> None:
+        """Convert the bodies of those heads. Raises AmberioError."""
+        hints, self._hints = self._hints, {}
+        for path in hints if self._epochs.current.is_settled else ():
+            await self._try(
+                path, self._topology.locate(path)[0], await self._store.look(path, lambda found: found.head)
+            )
+
+    async def convert(self) -> bool:
+        """Make one pass; False if a body could not be converted. Raises InternalError."""
+        is_done = True
+        after: str | None = ""
+        while after is not None and self._epochs.current.is_settled:
+            page = await self._store.registers_with_parts(after, PAGE)
+            after = page.next_after
+            for path, slot, register in page.registers:
+                is_done &= await self._try(path, slot, register.head)
+            await self._pace.spend(REGISTER_BYTES * (1 + len(page.registers)))
+        return is_done
+
+    def _others(self, path: str, slot: int, head: Head | None) -> list[PartRef]:
+        """The parts of a head that are not in its path's code."""
+        if head is None or path.startswith(UPLOAD_PARTS_START):
+            return []
+        code = self._homes.code_of(path, slot)
+        return list({ref.digest: ref for each in head.versions for ref in each.parts if ref.code != code}.values())
+
+    async def _try(self, path: str, slot: int, head: Head | None) -> bool:
+        """False if it fails. While a node is down nothing is tried, as its return brings a pass."""
+        others, group = self._others(path, slot, head), self._topology.groups[slot]
+        if not others or self._liveness.first_live(group.nodes) != self._topology.node_id:
+            return True
+        code = self._homes.code_of(path, slot)
+        if not all(map(self._holders.is_up, group.nodes if code is None else self._homes.of(slot, code).nodes)):
+            return True
+        at_once = max(1, min(PARTS_AT_ONCE, int(self._pace.bytes_per_s * self._grace_s() / 8) // PART_BYTES))
+        is_done = True
+        try:
+            for first in range(0, len(others), at_once):
+                is_done &= await self._recode(path, slot, others[first : first + at_once], code)
+        except AmberioError as error:
+            log.warning("a body is not converted", path=path, reason=str(error))
+            return False
+        return is_done
+
+    async def _recode(self, path: str, slot: int, refs: Sequence[PartRef], code: Code | None) -> bool:
+        """False if a part is lost; the others are converted all the same."""
+        recoded = []
+        for ref in refs:
+            await self._pace.spend(ref.size_bytes)
+            try:
+                recoded.append(await self._requests.uploads.recode(slot, self._topology.groups[slot], ref, code))
+            except BadBytes as error:
+                log.warning("a body is not converted", path=path, reason=str(error))
+        if recoded:
+            await self._requests.coordinator.run(path, Change(operation="read", parts=tuple(recoded)))
+        self._totals.stripes["converted"] += len(recoded)
+        return len(recoded) == len(refs)

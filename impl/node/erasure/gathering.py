@@ -1,0 +1,118 @@
+"""Fetches as few shards of a stripe as give the wanted ones, around holders that are down, slow or without theirs.
+
+It begins with the copies that are expected. If one of them is not there, it asks all nodes what they have: after a
+change of membership, a shard need not be where a writer would put it today.
+"""
+
+import asyncio
+from collections.abc import Collection, Coroutine, Iterable
+from typing import Any, Final
+
+from impl.bodies import shard
+from impl.bodies.shard import Shard
+from impl.errors import AmberioError, BadBytes, NeverWritten, NoQuorum
+from impl.model import PartRef
+from impl.node.erasure.calls import Ask, FindShards, Found
+from impl.node.erasure.holders import Holders
+from impl.protocol.striping import Copy, sources
+
+HEDGE_S: Final = 0.25
+"""If no answer has come for this long, other shards are asked for in the place of those that are still awaited."""
+
+
+class Gathering:
+    """One attempt. Afterwards `was_hedged` and `has_missed` tell whether a holder was slow, or without its shard."""
+
+    def __init__(self, holders: Holders, slot: int, stripe: PartRef, expected: Iterable[Copy]) -> None:
+        self._holders = holders
+        self._slot = slot
+        self._stripe = stripe
+        self._code = shard.code_of(stripe)
+        self._untried = dict.fromkeys(expected)
+        self._tried: set[Copy] = set()
+        self._got: dict[int, tuple[Copy, Shard]] = {}
+        self._pending: dict[asyncio.Task[None], int | None] = {}  # the shard that each fetches; None if it searches
+        self._slow: set[asyncio.Task[None]] = set()
+        self._has_searched = False
+        self._failures: list[AmberioError] = []
+        self.was_hedged = False
+        self.has_missed = False
+
+    async def run(self, wanted: Collection[int]) -> dict[Copy, Shard]:
+        """The shards that were used. Raises BadBytes if the stripe is lost, NoQuorum if it may not be."""
+        try:
+            while (chosen := sources(self._code, wanted, self._got)) is None:
+                self._ask_more(wanted)
+                if not self._pending:
+                    raise self._failure()
+                await self._await_answer()
+        finally:
+            for task in self._pending:
+                task.cancel()
+        return dict(self._got[index] for index in sorted(chosen))
+
+    def _ask_more(self, wanted: Collection[int]) -> None:
+        awaited = {index for task, index in self._pending.items() if task not in self._slow}
+        prompt = self._got.keys() | {index for index in awaited if index is not None}
+        likely = prompt | {index for node, index in self._untried if self._holders.is_up(node)}
+        possible = (
+            likely | {index for _, index in self._untried} | {at for at in self._pending.values() if at is not None}
+        )
+        chosen = sources(self._code, wanted, likely)
+        if not self._has_searched and (self.has_missed or chosen is None):
+            self._search()
+            awaited.add(None)
+        if None in awaited:  # what is missing may yet be found, which is cheaper than decoding
+            chosen = likely.intersection(wanted)
+        for index in sorted((chosen if chosen is not None else possible) - prompt):
+            if copies := [copy for copy in self._untried if copy[1] == index]:
+                self.was_hedged |= bool(self._slow)
+                self._begin(self._fetch(self._take(copies)), index)
+
+    def _take(self, copies: list[Copy]) -> Copy:
+        copy = max(copies, key=lambda copy: self._holders.is_up(copy[0]))
+        del self._untried[copy]
+        self._tried.add(copy)
+        return copy
+
+    def _search(self) -> None:
+        self._has_searched = True
+        for node in self._holders.nodes:
+            task = self._begin(self._find(node), None)
+            if not self._holders.is_up(node):
+                self._slow.add(task)
+
+    def _begin(self, work: Coroutine[Any, Any, None], index: int | None) -> asyncio.Task[None]:
+        task = asyncio.get_running_loop().create_task(work)
+        self._pending[task] = index
+        return task
+
+    async def _await_answer(self) -> None:
+        is_all_slow = self._slow.issuperset(self._pending)
+        await asyncio.wait(self._pending, timeout=None if is_all_slow else HEDGE_S, return_when=asyncio.FIRST_COMPLETED)
+        done = [task for task in self._pending if task.done()]
+        if not done:
+            self._slow.update(self._pending)
+        for task in done:
+            del self._pending[task]
+            task.result()
+
+    async def _fetch(self, copy: Copy) -> None:
+        try:
+            self._got[copy[1]] = copy, await self._holders.get(copy, self._slot, self._stripe)
+        except NeverWritten:
+            self.has_missed = True
+        except AmberioError as error:
+            self._failures.append(error)
+
+    async def _find(self, node: str) -> None:
+        try:
+            (found,) = await self._holders.ask(node, FindShards([Ask(self._slot, self._stripe)]), list[Found])
+        except AmberioError as error:
+            self._failures.append(error)
+        else:
+            self._untried.update({(node, at): None for at in found.indexes if (node, at) not in self._tried})
+
+    def _failure(self) -> AmberioError:
+        few = f"only the shards {sorted(self._got)} of part {self._stripe.digest} ({self._code}) could be had"
+        return NoQuorum(f"{few}: {self._failures[0]}") if self._failures else BadBytes(f"{few}, and no node has more")

@@ -1,0 +1,225 @@
+"""The shards on this node's disks. Spec: StoreShard, FindShards, VerifyShards, MarkShard and Delete.
+
+A shard is deleted only under a mark, which was set before the reasons to delete it were gathered. Telling any task that
+the shard is here removes the mark, and none is set while such an answer is being prepared. Marks are in memory, and
+change only on the event loop.
+"""
+
+import asyncio
+from collections import Counter, defaultdict
+from collections.abc import AsyncIterator, Callable, Collection, Sequence
+from contextlib import asynccontextmanager
+from itertools import count
+from typing import Final, NamedTuple
+
+from impl.bodies import shard
+from impl.environment import Clock
+from impl.errors import BadBytes, DigestMismatch, DiskFailed, InternalError, NeverWritten
+from impl.model import PartRef
+from impl.node.erasure.calls import Ask, Found, Listed
+from impl.node.erasure.totals import Totals
+from impl.node.topology import Topology
+from impl.protocol import stripe_events as events
+from impl.storage.interface import Health
+from impl.storage.shards import ShardStore
+from impl.trace import Tracer
+
+UNREADABLE_MAX: Final = 100_000
+STATS_MAX: Final = 32
+"""With more stripes than this to look for, listing the directory first is cheaper."""
+
+Key = tuple[int, str]
+"""A shard's slot and name."""
+
+
+class Mark(NamedTuple):
+    """The wish of a task to delete a file, and its trace event."""
+
+    key: Key
+    task: events.Task
+    event: str
+    since_s: float
+
+
+def causes(*ids: str) -> tuple[str, ...]:
+    """The ids of trace events, of which there are none without tracing."""
+    return tuple(dict.fromkeys(each for each in ids if each))
+
+
+class Holder:
+    """One node's shards. Its methods raise DiskFailed if the disk of a slot is out of service."""
+
+    def __init__(
+        self, topology: Topology, files: ShardStore, health: Health, totals: Totals, *, tracer: Tracer, clock: Clock
+    ) -> None:
+        self._topology = topology
+        self._files = files
+        self._health = health
+        self._totals = totals
+        self._tracer = tracer
+        self._clock = clock
+        self._numbers = count(1)
+        self._relied_on: Counter[Key] = Counter()
+        self._deleting: dict[Key, asyncio.Task[bool]] = {}
+        self._unreadable: set[Key] = set()
+        self.marks: dict[Key, Mark] = {}
+        self.on_damage: Callable[[int, PartRef], None] = lambda slot, stripe: None
+
+    @property
+    def in_use(self) -> int:
+        """How many shards are being stored, looked for or deleted."""
+        return len(self._relied_on) + len(self._deleting)
+
+    def new_task(self) -> events.Task:
+        """A name for an attempt of this node, unique in the cluster."""
+        return self._topology.node_id, self._topology.identity.incarnation, next(self._numbers)
+
+    async def put(self, slot: int, name: str, chunks: Sequence[bytes], task: events.Task, *, verified: bool) -> str:
+        """Store a shard, fsynced on return; returns the trace event. Raises DigestMismatch, DiskFull."""
+        if (found := shard.named(name)) is None:
+            raise DigestMismatch(f"{name[:200]!r} is not the name of a shard")
+        async with self._relying(slot, [name]):
+            if not await self._files.put(slot, name, chunks, verified=verified):
+                self._totals.shards["stored"] += 1
+                self._totals.stored_bytes += sum(map(len, chunks))
+            self._unreadable.discard((slot, name))
+            return self._tracer.emit(events.StoreShard(stripe=traced(slot, found[0]), task=task, index=found[1]))
+
+    async def get(self, slot: int, name: str) -> bytes:
+        """A shard's file, verified. Raises NeverWritten if there is no good one."""
+        self._check_disk(slot)
+        if (found := shard.named(name)) is None:
+            raise NeverWritten(f"{name[:200]!r} is not the name of a shard")
+        try:
+            file = await self._files.get(slot, name)
+        except (BadBytes, InternalError) as error:
+            self.has_rotted(slot, name)
+            raise NeverWritten(f"the shard {found[1]} cannot be read here: {error}") from error
+        self._unreadable.discard((slot, name))
+        self._totals.shards["read"] += 1
+        return file
+
+    def has_rotted(self, slot: int, name: str) -> None:
+        """Have a shard rebuilt that does not match its digest, or is on a sector that cannot be read.
+
+        The latter stays until it is replaced, as the fault may pass; it is only not reported as being here.
+        """
+        self._totals.shards["rotten"] += 1
+        if len(self._unreadable) < UNREADABLE_MAX:
+            self._unreadable.add((slot, name))
+        if found := shard.named(name):
+            self.on_damage(slot, found[0])
+
+    async def find(self, asks: Sequence[Ask], *, verifies: bool) -> list[Found]:
+        """Which shards of these stripes are here, and would survive a power cut. All asks are of one slot."""
+        slot = asks[0].slot
+        self._check_disk(slot)
+        if len(asks) > STATS_MAX:
+            asked = await asyncio.to_thread(_among, asks, await self._files.names([slot]))
+        else:
+            asked = [_all_names(ask) for ask in asks]
+        names = [name for each in asked for name in each]
+        async with self._relying(slot, names if asks[0].task else ()):
+            here = set(names).difference(await self._files.missing(slot, names))
+            if verifies:
+                here = {name for name in sorted(here) if await self._is_good(slot, name)}
+            here = {name for name in here if (slot, name) not in self._unreadable}
+            found = [tuple(at for name, at in each.items() if name in here) for each in asked]
+            return [Found(at, self._trace_found(ask, at, verifies)) for ask, at in zip(asks, found, strict=True)]
+
+    async def listed(self, slots: Sequence[int]) -> Listed:
+        """All files among the shards of these slots, also those of interrupted writes."""
+        failed = [slot for slot in slots if not self._health.is_serving(slot)]
+        return Listed(await self._files.names([slot for slot in slots if slot not in failed]), failed)
+
+    async def readable(self, slots: Sequence[int]) -> Listed:
+        """The same without those that could not be read, which repair must take for missing."""
+        listed = await self.listed(slots)
+        return Listed([key for key in listed.names if key not in self._unreadable], listed.failed)
+
+    def mark(self, key: Key) -> Mark | None:
+        """Mark a file for a new task; None while it is relied on."""
+        if key in self._relied_on or key in self._deleting:
+            return None
+        task, event = self.new_task(), ""
+        if found := shard.named(key[1]):
+            event = self._tracer.emit(events.MarkShard(stripe=traced(key[0], found[0]), task=task, index=found[1]))
+        self.marks[key] = Mark(key, task, event, self._clock.monotonic_s())
+        return self.marks[key]
+
+    def unmark(self, mark: Mark) -> None:
+        """Remove a mark, if it is still there."""
+        if self.marks.get(mark.key) is mark:
+            del self.marks[mark.key]
+
+    async def delete(self, mark: Mark, event: events.StripeEvent | None) -> bool:
+        """Delete a file and trace the event, if the mark is still there; True if so."""
+        self._check_disk(mark.key[0])
+        if self.marks.get(mark.key) is not mark:
+            return False
+        self.unmark(mark)
+        if event is not None:
+            self._tracer.emit(event)
+            self._tracer.flush()
+        deleting = self._deleting[mark.key] = asyncio.get_running_loop().create_task(self._files.delete(*mark.key))
+        deleting.add_done_callback(lambda _: self._deleting.pop(mark.key))
+        return await asyncio.shield(deleting)
+
+    @asynccontextmanager
+    async def _relying(self, slot: int, names: Collection[str]) -> AsyncIterator[None]:
+        """Within this context these shards have no marks, and none is being deleted."""
+        self._check_disk(slot)
+        keys = Counter((slot, name) for name in names)
+        self._relied_on += keys
+        try:
+            for key in keys:
+                self.marks.pop(key, None)
+            if deleting := [self._deleting[key] for key in keys if key in self._deleting]:
+                await asyncio.wait(deleting)
+            yield
+        finally:
+            self._relied_on -= keys
+
+    async def _is_good(self, slot: int, name: str) -> bool:
+        try:
+            await self.get(slot, name)
+        except NeverWritten:
+            return False
+        return True
+
+    def _trace_found(self, ask: Ask, indexes: tuple[int, ...], is_verified: bool) -> str:
+        if ask.task is None or not indexes or not self._tracer.enabled:
+            return ""
+        kind = events.VerifyShards if is_verified else events.FindShards
+        stripe = traced(ask.slot, ask.stripe)
+        return self._tracer.emit(kind(stripe=stripe, task=ask.task, cause=causes(ask.cause), indexes=indexes))
+
+    def _check_disk(self, slot: int) -> None:
+        if not 0 <= slot < len(self._topology.groups) or not self._health.is_serving(slot):
+            raise DiskFailed(f"{self._topology.node_id} has no disk in service for slot {slot}")
+
+
+def _all_names(ask: Ask) -> dict[str, int]:
+    """The name and index of each shard that is asked for; none that another node has made up."""
+    indexes = ask.indexes or range(shard.code_of(ask.stripe).width)
+    return {name: at for at in indexes if shard.NAME.fullmatch(name := shard.name_of(ask.stripe, at))}
+
+
+def _among(asks: Sequence[Ask], files: Sequence[Key]) -> list[dict[str, int]]:
+    """The same for many stripes, and only of the files that there are."""
+    here: dict[PartRef, dict[str, int]] = defaultdict(dict)
+    for _, name in files:
+        if found := shard.named(name):
+            here[found[0]][name] = found[1]
+    return [{name: at for name, at in here[ask.stripe].items() if at in (ask.indexes or (at,))} for ask in asks]
+
+
+def traced(slot: int, stripe: PartRef) -> str:
+    """The name of a stripe in traces."""
+    return f"{slot}/{shard.stripe_name(stripe)}"
+
+
+def shape(stripe: PartRef) -> events.Shape:
+    """A stripe's code as traces have it."""
+    code = shard.code_of(stripe)
+    return events.Shape(code.k, code.local, code.m)

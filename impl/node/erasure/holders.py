@@ -1,0 +1,111 @@
+"""The holders of all nodes, this one included, as those who write, read and repair stripes reach them."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from typing import Final, TypeVar, cast
+
+import msgspec
+
+from impl.bodies import shard
+from impl.bodies.shard import Shard
+from impl.cluster import wire
+from impl.cluster.liveness import Liveness
+from impl.cluster.peers import Peers
+from impl.errors import AmberioError, BadBytes, PeerError
+from impl.model import PartRef
+from impl.node.erasure import calls
+from impl.node.erasure.calls import Ask, Call, FindShards, Found
+from impl.node.erasure.holder import Holder
+from impl.node.limits import Timing
+from impl.node.topology import Topology
+from impl.protocol.stripe_events import Task
+from impl.protocol.striping import Copy
+
+WALK_S: Final = 600.0
+"""How long a replica may take to go through all of its registers."""
+Result = TypeVar("Result")
+
+Seen = dict[Copy, str]
+"""Copies of a stripe's shards, each with the trace event in which its holder said so."""
+
+
+class Holders:
+    """Set `answer`, which answers calls to this node, before the first."""
+
+    def __init__(self, topology: Topology, own: Holder, peers: Peers, liveness: Liveness, timing: Timing) -> None:
+        self.own = own
+        self._topology = topology
+        self._node_id = topology.node_id
+        self._peers = peers
+        self._liveness = liveness
+        self._timing = timing
+        self.answer: Callable[[Call], Awaitable[object]]
+
+    @property
+    def nodes(self) -> list[str]:
+        """The nodes that may have shards."""
+        return [self._node_id, *self._topology.others]
+
+    def is_up(self, node: str) -> bool:
+        """Is the node likely to answer? Never for safety."""
+        return node == self._node_id or self._liveness.status(node).status in ("healthy", "draining")
+
+    async def put(self, node: str, slot: int, one: Shard, task: Task) -> str:
+        """Store a shard on a node; returns its trace event once that has fsynced. Raises DiskFull, PeerError."""
+        chunks = cast(Sequence[bytes], one.chunks())  # a view does as well
+        if node == self._node_id:
+            return await self.own.put(slot, one.name, chunks, task, verified=True)
+        header = wire.PartHeader(slot, shard.seal_of(one.name, chunks), sum(map(len, chunks)), one.name, task)
+        return await self._peers.put_shard(node, header, chunks, self._timing.part_s)
+
+    async def get(self, copy: Copy, slot: int, stripe: PartRef) -> Shard:
+        """A shard from a node, verified. Raises NeverWritten, BadBytes, PeerError."""
+        node, name = copy[0], shard.name_of(stripe, copy[1])
+        if node == self._node_id:
+            return shard.parse(name, await self.own.get(slot, name), is_verified=True)
+        seal, chunks = await self._peers.get_shard(node, slot, name, self._timing.part_s)
+        try:
+            if shard.seal_of(name, chunks) != seal:
+                raise BadBytes(f"the shard {name} does not have the digest that came with it")
+            return await asyncio.to_thread(lambda: shard.parse(name, b"".join(chunks)))
+        except BadBytes as error:
+            self._peers.distrust(node, str(error))
+            raise PeerError(f"{node} has the shard {copy[1]}, but it was altered on the way") from error
+
+    async def ask(self, node: str, call: Call, result: type[Result]) -> Result:
+        """Raises AmberioError."""
+        if node == self._node_id:
+            return cast(Result, await self.answer(call))
+        is_brief = isinstance(call, FindShards) and not call.verifies
+        timeout_s = WALK_S if isinstance(call, calls.DenyStripes) else self._timing.part_s
+        answer = await self._peers.call_about_shards(
+            node, wire.encode(call), self._timing.request_s if is_brief else timeout_s, is_brief=is_brief
+        )
+        try:
+            return msgspec.msgpack.decode(answer, type=result)
+        except msgspec.DecodeError as error:
+            raise PeerError(f"{node} answered what cannot be read: {error}; check its version") from None
+
+    async def ask_all(self, nodes: Iterable[str], call: Call, result: type[Result]) -> dict[str, Result]:
+        """The answers of those nodes that are up, and give one."""
+        up = [node for node in dict.fromkeys(nodes) if self.is_up(node)]
+        answers = await asyncio.gather(*(or_error(self.ask(node, call, result)) for node in up))
+        return {node: each for node, each in zip(up, answers, strict=True) if not isinstance(each, AmberioError)}
+
+    async def survey(self, slot: int, stripe: PartRef, *, verifies: bool = False) -> dict[str, tuple[int, ...]]:
+        """The shards of a stripe on each node that answers."""
+        answers = await self.ask_all(self.nodes, FindShards([Ask(slot, stripe)], verifies), list[Found])
+        return {node: found.indexes for node, (found,) in answers.items()}
+
+
+def copies_in(held: dict[str, tuple[int, ...]]) -> list[Copy]:
+    """The copies that a survey has found."""
+    return [(node, index) for node, indexes in held.items() for index in indexes]
+
+
+async def or_error(work: Awaitable[Result]) -> Result | AmberioError:
+    """The result, or the error in its place."""
+    try:
+        return await work
+    except AmberioError as error:
+        return error

@@ -1,0 +1,196 @@
+"""This node as a replica of heads that name stripes. Spec: PinStripe, AdmitStripe, NameStripe, DenyStripe.
+
+It accepts such a head only once it has found enough shards itself, however long ago they were written. From before it
+looks until the head is durable, the stripes are pinned: it tells no holder that it has no use for them.
+"""
+
+import asyncio
+from collections import Counter
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import contextmanager
+from typing import Final
+
+import structlog
+
+from impl.bodies import shard
+from impl.cluster.marks import Marks
+from impl.environment import Clock
+from impl.errors import AmberioError, BadBytes, NotReady
+from impl.model import PartRef
+from impl.node.coordinator.uploads import Source
+from impl.node.erasure.calls import Ask, FindShards, Found
+from impl.node.erasure.gathering import HEDGE_S
+from impl.node.erasure.holder import causes, shape, traced
+from impl.node.erasure.holders import Holders, Seen, or_error
+from impl.node.erasure.homes import Homes
+from impl.node.erasure.stripes import Stripes
+from impl.node.topology import Topology
+from impl.protocol import stripe_events as events
+from impl.protocol.striping import is_decodable, stripes_of
+from impl.storage.interface import Store
+from impl.trace import Tracer
+
+PAGE: Final = 500
+PAGE_REST_S: Final = 0.005
+
+log = structlog.get_logger(__name__)
+Named = tuple[int, PartRef]
+"""A stripe, and its slot."""
+
+
+class Names:
+    """The stripes that this node's heads name, or are about to."""
+
+    def __init__(
+        self,
+        topology: Topology,
+        store: Store,
+        holders: Holders,
+        homes: Homes,
+        stripes: Stripes,
+        *,
+        marks: Marks,
+        tracer: Tracer,
+        clock: Clock,
+    ) -> None:
+        self._topology = topology
+        self._store = store
+        self._holders = holders
+        self._homes = homes
+        self._stripes = stripes
+        self._marks = marks
+        self._tracer = tracer
+        self._clock = clock
+        self.pins: Counter[Named] = Counter()
+        self._walks: dict[object, set[Named]] = {}
+
+    @contextmanager
+    def pinned(self, slot: int, stripes: Sequence[PartRef]) -> Iterator[list[Ask]]:
+        """Pin stripes; yields what `admit` asks about each."""
+        task, pins = self._holders.own.new_task(), Counter((slot, stripe) for stripe in stripes)
+        self.pins += pins
+        for needed in self._walks.values():
+            needed.update(pins)
+        try:
+            yield [Ask(slot, stripe, task, self._trace(events.PinStripe, slot, stripe, task)) for stripe in stripes]
+        finally:
+            self.pins -= pins
+            for stripe in stripes:
+                self._trace(events.UnpinStripe, slot, stripe, task)
+
+    async def admit(self, asks: Sequence[Ask], source: Source | None, *, may_be_lost: bool) -> None:
+        """Return once these pinned stripes were found decodable, if need be by way of `source`. Raises NotReady.
+
+        With `may_be_lost`, a stripe that no node can give any more is not required.
+        """
+        for ask in await self._undecodable(asks):
+            if source is None and not may_be_lost:
+                raise NotReady(f"too few nodes have confirmed their shards of part {ask.stripe.digest}")
+            try:
+                await self._stripes.read(ask.slot, ask.stripe, range(ask.stripe.size_bytes), source)
+            except AmberioError as error:
+                if not (may_be_lost and isinstance(error, BadBytes)):
+                    raise NotReady(f"a head names a stripe that cannot be read: {error}") from error
+                log.error("a body is lost: too few of its shards are left", slot=ask.slot, reason=str(error))
+            else:
+                if await self._undecodable([ask]):
+                    raise NotReady(f"too few nodes have confirmed their shards of part {ask.stripe.digest}")
+
+    def name(self, ask: Ask) -> None:
+        """Trace that the head is accepted now."""
+        self._trace(events.NameStripe, ask.slot, ask.stripe, ask.task)
+
+    async def deny(self, asks: Sequence[Ask], epoch: int) -> list[str | None]:
+        """For each stripe, a trace event if no head here names it or is about to, else None.
+
+        Raises NotReady unless this node is in that epoch, and knows that its disks are not old copies.
+        """
+        self._check_able(epoch)
+        asked, walk = {(ask.slot, ask.stripe) for ask in asks}, object()
+        needed = self._walks[walk] = set(self.pins)
+        unknown = {slot for slot, _ in asked if not self._knows(slot)}
+        try:
+            await self._store.await_steps()  # a step whose caller was cancelled has lost its pins
+            async for slot, stripes in self._named():
+                if stripes is None:
+                    unknown.add(slot)
+                needed.update(asked.intersection((slot, stripe) for stripe in stripes or ()))
+        finally:
+            del self._walks[walk]
+        self._check_able(epoch)
+        return [
+            None
+            if (ask.slot, ask.stripe) in needed or ask.slot in unknown or not self._knows(ask.slot)
+            else self._trace(events.DenyStripe, ask.slot, ask.stripe, ask.task, ask.cause)
+            for ask in asks
+        ]
+
+    async def _named(self) -> AsyncIterator[tuple[int, list[PartRef] | None]]:
+        """The slot and the stripes of each head here; None for a row that has rotted, and may name any."""
+        after: str | None = ""
+        while after is not None:
+            page = await self._store.registers_with_parts(after, PAGE)
+            after = page.next_after
+            for row in page.rotten:
+                yield self._topology.locate(row.path)[0], None
+            for _, slot, register in page.registers:
+                yield slot, stripes_of(register.head)
+            await self._clock.sleep(PAGE_REST_S)
+
+    def _knows(self, slot: int) -> bool:
+        is_replica = self._topology.node_id in self._topology.groups[slot].nodes
+        return is_replica and self._store.is_serving(slot) and slot not in self._store.behind
+
+    def _check_able(self, epoch: int) -> None:
+        if self._topology.epoch != epoch or not self._marks.is_confirmed:
+            raise NotReady("the membership has changed, or this node has only just started")
+
+    async def _undecodable(self, asks: Sequence[Ask]) -> list[Ask]:
+        """Ask the homes, and all other nodes if that is slow or not enough; returns as soon as all are decodable."""
+        seen: list[Seen] = [{} for _ in asks]
+
+        async def find(node: str) -> None:
+            answer = await or_error(self._holders.ask(node, FindShards(list(asks)), list[Found]))
+            for copies, found in zip(seen, answer, strict=True) if isinstance(answer, list) else ():
+                copies.update({(node, index): found.event for index in found.indexes})
+
+        def is_short(at: int) -> bool:
+            code = shard.code_of(asks[at].stripe)
+            return len(seen[at]) < code.k or not is_decodable(code, (index for _, index in seen[at]))
+
+        codes = dict.fromkeys(shard.code_of(ask.stripe) for ask in asks)
+        homes = dict.fromkeys(node for code in codes for node in self._homes.of(asks[0].slot, code).nodes)
+        others = [node for node in self._holders.nodes if node not in homes]
+        pending, left = [asyncio.create_task(find(node)) for node in homes], list(range(len(asks)))
+        try:
+            while (left := list(filter(is_short, left))) and (pending or others):
+                timeout_s = HEDGE_S if others else None
+                if (
+                    not pending
+                    or not (await asyncio.wait(pending, timeout=timeout_s, return_when="FIRST_COMPLETED"))[0]
+                ):
+                    pending, others = pending + [asyncio.create_task(find(node)) for node in others], []
+                pending = [task for task in pending if not task.done()]
+        finally:
+            for task in pending:
+                task.cancel()
+        for at, (ask, copies) in enumerate(zip(asks, seen, strict=True)) if self._tracer.enabled else ():
+            if ask.task is not None and not is_short(at):
+                stripe, cause = traced(ask.slot, ask.stripe), causes(*copies.values())
+                code, counted = shape(ask.stripe), tuple(copies)
+                self._tracer.emit(
+                    events.AdmitStripe(stripe=stripe, task=ask.task, cause=cause, code=code, counted=counted)
+                )
+        return [asks[at] for at in left]
+
+    def _trace(
+        self,
+        kind: type[events.PinStripe | events.NameStripe | events.UnpinStripe | events.DenyStripe],
+        slot: int,
+        stripe: PartRef,
+        task: events.Task | None,
+        cause: str = "",
+    ) -> str:
+        if task is None or not self._tracer.enabled:
+            return ""
+        return self._tracer.emit(kind(stripe=traced(slot, stripe), task=task, cause=causes(cause)))

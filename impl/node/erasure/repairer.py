@@ -1,0 +1,208 @@
+"""Makes stripes whole at their homes: rebuilds lost shards, and moves those of other nodes. Spec: RebuildShards.
+
+The first live replica of a slot asks all nodes for the names of their shards there, and repairs the stripes with the
+fewest spare shards first. Any node also repairs a stripe in which it has come across a gap. If two repair the same one,
+that costs only time. Nothing is recorded: after a restart, what was repaired no longer shows up.
+"""
+
+import asyncio
+import heapq
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Sequence
+from typing import Final
+
+import structlog
+
+from impl.bodies import shard
+from impl.cluster.liveness import Liveness
+from impl.environment import Clock
+from impl.errors import AmberioError
+from impl.model import PartRef
+from impl.node.erasure.calls import Ask, Listed, ListShards, Report, RetireShard
+from impl.node.erasure.collector import ASKS_MAX, Garbage
+from impl.node.erasure.gathering import Gathering
+from impl.node.erasure.holder import shape, traced
+from impl.node.erasure.holders import Holders, copies_in, or_error
+from impl.node.erasure.homes import Homes
+from impl.node.erasure.names import Named
+from impl.node.erasure.schedule import Schedule
+from impl.node.erasure.totals import Totals
+from impl.node.topology import Topology
+from impl.protocol import stripe_events as events
+from impl.protocol.striping import Copy, is_decodable, plan, survives
+from impl.trace import Tracer
+
+SLOTS_AT_ONCE: Final = 16
+REPAIRS_AT_ONCE: Final = 4
+HINTS_MAX: Final = 10_000
+SPARES_MAX: Final = 3
+"""Stripes that survive this many losses are equally safe; to count further takes exponential time."""
+
+log = structlog.get_logger(__name__)
+
+
+class Pace:
+    """Keeps all that repair and conversion read below a rate."""
+
+    def __init__(self, clock: Clock, bytes_per_s: int) -> None:
+        self._clock = clock
+        self.bytes_per_s = bytes_per_s
+        self._free_s = 0.0
+
+    async def spend(self, size_bytes: int) -> None:
+        """Account for bytes that were read, and wait until the rate allows more."""
+        now_s = self._clock.monotonic_s()
+        self._free_s = max(self._free_s, now_s) + size_bytes / self.bytes_per_s
+        await self._clock.sleep(self._free_s - now_s)
+
+
+class Repairer:
+    """The repairs of one node. `report` is that of its latest pass."""
+
+    def __init__(
+        self,
+        topology: Topology,
+        holders: Holders,
+        homes: Homes,
+        garbage: Garbage,
+        totals: Totals,
+        *,
+        schedule: Schedule,
+        pace: Pace,
+        liveness: Liveness,
+        tracer: Tracer,
+    ) -> None:
+        self._topology = topology
+        self._holders = holders
+        self._homes = homes
+        self._garbage = garbage
+        self._totals = totals
+        self._schedule = schedule
+        self._pace = pace
+        self._liveness = liveness
+        self._tracer = tracer
+        self._hints: dict[Named, None] = {}
+        self.report = Report()
+
+    def hint(self, slot: int, stripe: PartRef) -> None:
+        """A shard of this stripe may be missing. What exceeds HINTS_MAX is left to the passes."""
+        if len(self._hints) < HINTS_MAX:
+            self._hints[slot, stripe] = None
+
+    async def look(self) -> None:
+        """Make a pass if one is due, and follow the hints. Raises AmberioError."""
+        await self._schedule.run_if_due(self._pass)
+        hints, self._hints = self._hints, {}
+        await self._repair_all(hints)
+
+    async def _pass(self) -> bool:
+        topology = self._topology
+        epoch = topology.epoch
+        slots = [
+            slot
+            for slot in topology.slots
+            if self._liveness.first_live(topology.groups[slot].nodes) == topology.node_id
+        ]
+        damaged: list[tuple[int, Named]] = []
+        unreadable: list[Named] = []
+        silent: dict[str, None] = {}
+        found = waiting = 0
+        for first in range(0, len(slots), SLOTS_AT_ONCE):
+            call = ListShards(tuple(slots[first : first + SLOTS_AT_ONCE]))
+            listings = await self._holders.ask_all(self._holders.nodes, call, Listed)
+            silent |= {node: None for node in self._holders.nodes if node not in listings or listings[node].failed}
+            for (slot, stripe), copies in _by_stripe(listings).items():
+                code = shard.code_of(stripe)
+                todo = plan(code, self._homes.of(slot, code).nodes, copies)
+                able = [node for node, _ in todo.missing if node in listings and slot not in listings[node].failed]
+                if able or (todo.surplus and not todo.missing):
+                    damaged.append((survives(code, copies, at_most=SPARES_MAX), (slot, stripe)))
+                    found += 1
+                elif todo.missing:
+                    waiting += 1
+                elif len(unreadable) < ASKS_MAX and not is_decodable(code, (index for _, index in copies)):
+                    unreadable.append((slot, stripe))
+            if len(damaged) > 2 * ASKS_MAX:
+                damaged = heapq.nsmallest(ASKS_MAX, damaged, key=lambda each: each[0])
+        worst_first = [named for _, named in heapq.nsmallest(ASKS_MAX, damaged, key=lambda each: each[0])]
+        denials, _ = await self._garbage.among([Ask(*named) for named in worst_first])
+        needed = [named for named, denied in zip(worst_first, denials, strict=True) if denied is None]
+        lost = await self._count_lost(unreadable)
+        self._totals.damaged = lost + waiting + found - len(worst_first) + len(needed)
+        failed = await self._repair_all(needed) + found - len(worst_first)
+        self._totals.damaged = lost + waiting + failed
+        self.report = Report(epoch, tuple(slots), waiting + failed, tuple(silent))
+        return not failed and not lost and not any(map(self._holders.is_up, silent))
+
+    async def _count_lost(self, unreadable: Sequence[Named]) -> int:
+        """How many of these stripes may be needed, and were not just being written when their shards were listed."""
+        denials, _ = await self._garbage.among([Ask(*named) for named in unreadable])
+        lost = 0
+        for (slot, stripe), denied in zip(unreadable, denials, strict=True):
+            if denied is None:
+                copies = copies_in(await self._holders.survey(slot, stripe))
+                lost += not is_decodable(shard.code_of(stripe), (index for _, index in copies))
+        return lost
+
+    async def _repair_all(self, stripes: Iterable[Named]) -> int:
+        """Repair stripes in this order, a few at a time; returns how many of them are still not whole."""
+        queue = iter(stripes)
+
+        async def work() -> int:
+            return sum([not await self.repair(slot, stripe) for slot, stripe in queue])
+
+        async with asyncio.TaskGroup() as tasks:
+            workers = [tasks.create_task(work()) for _ in range(REPAIRS_AT_ONCE)]
+        return sum(worker.result() for worker in workers)
+
+    async def repair(self, slot: int, stripe: PartRef) -> bool:
+        """Bring a stripe as near to its homes as the nodes that answer allow; True if nothing is left to do."""
+        code = shard.code_of(stripe)
+        held = await self._holders.survey(slot, stripe)
+        copies = copies_in(held)
+        todo = plan(code, self._homes.of(slot, code).nodes, copies)
+        missing = [copy for copy in todo.missing if copy[0] in held]
+        if len(held) < len(self._holders.nodes) and not is_decodable(code, (index for _, index in copies)):
+            return False  # a node that has not answered may have the rest
+        try:
+            if missing:
+                await self._rebuild(slot, stripe, copies, missing)
+            if len(missing) < len(todo.missing):
+                return False
+            calls = [(node, RetireShard(slot, stripe, index, todo.target)) for node, index in todo.surplus]
+            return all([await self._holders.ask(node, call, bool) for node, call in calls])
+        except AmberioError as error:
+            log.warning("a stripe is not repaired", slot=slot, digest=stripe.digest, reason=str(error))
+            return False
+
+    async def _rebuild(self, slot: int, stripe: PartRef, copies: Collection[Copy], missing: Sequence[Copy]) -> None:
+        wanted, task = tuple(index for _, index in missing), self._holders.own.new_task()
+        sources = await Gathering(self._holders, slot, stripe, copies).run(wanted)
+        read_bytes = sum(len(each.content) for each in sources.values())
+        self._totals.repair_read_bytes += read_bytes
+        shards = await asyncio.to_thread(shard.rebuilt, sources.values(), wanted)
+        self._tracer.emit(
+            events.RebuildShards(
+                stripe=traced(slot, stripe), task=task, code=shape(stripe), sources=tuple(sources), indexes=wanted
+            )
+        )
+        del sources
+        puts = [
+            or_error(self._holders.put(node, slot, one, task)) for (node, _), one in zip(missing, shards, strict=True)
+        ]
+        outcomes = await asyncio.gather(*puts)
+        failures = [each for each in outcomes if isinstance(each, AmberioError)]
+        self._totals.repaired_bytes += (len(outcomes) - len(failures)) * len(shards[0].content)
+        await self._pace.spend(read_bytes)
+        if failures:
+            raise failures[0]
+        self._totals.stripes["repaired"] += 1
+
+
+def _by_stripe(listings: dict[str, Listed]) -> dict[Named, list[Copy]]:
+    copies: dict[Named, list[Copy]] = defaultdict(list)
+    for node, listed in listings.items():
+        for slot, name in listed.names:
+            if found := shard.named(name):
+                copies[slot, found[0]].append((node, found[1]))
+    return copies

@@ -1,0 +1,144 @@
+"""Writes and reads one stripe. Spec: StoreStripe.
+
+A write is done once its shards would survive the loss of any one failure domain; the others follow, or are repaired.
+A read fetches the data shards that hold its bytes, and decodes only if one of them cannot be had in time.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from contextlib import suppress
+from functools import partial
+
+from impl.bodies import codec, shard
+from impl.bodies.shard import Shard
+from impl.cluster.epochs import Epochs
+from impl.errors import AmberioError, ArchiveCorrupted, ArchiveError, BadBytes, NoQuorum, NotInArchive
+from impl.model import PartRef
+from impl.node.coordinator.spreading import Lanes
+from impl.node.erasure.gathering import HEDGE_S, Gathering
+from impl.node.erasure.holder import causes, shape, traced
+from impl.node.erasure.holders import Holders, Seen
+from impl.node.erasure.homes import Homes
+from impl.node.erasure.totals import Totals
+from impl.protocol import stripe_events as events
+from impl.protocol.striping import Copy, is_durable
+from impl.trace import Tracer
+
+
+class Stripes:
+    """The stripes that this node writes and reads."""
+
+    def __init__(
+        self, holders: Holders, homes: Homes, epochs: Epochs, totals: Totals, *, tracer: Tracer, wait_s: float
+    ) -> None:
+        """`wait_s` is how long a shard may wait behind others for the same node."""
+        self.code_of = homes.code_of
+        self.lanes = Lanes(wait_s)
+        self._holders = holders
+        self._homes = homes
+        self._epochs = epochs
+        self._totals = totals
+        self._tracer = tracer
+
+    async def try_to_store(self, slot: int, stripe: PartRef, chunks: Sequence[bytes]) -> bool:
+        """Make a stripe durable; False if too few homes take their shards, so that it is better replicated for now."""
+        try:
+            await self.store(slot, stripe, chunks)
+        except NoQuorum:
+            self._totals.stripes["replicated"] += 1
+            return False
+        return True
+
+    async def store(self, slot: int, stripe: PartRef, chunks: Sequence[bytes], *, whole: bool = False) -> None:
+        """Make a stripe durable, or with `whole` store every shard. Raises NoQuorum."""
+        members = None
+        while members != (now := self._epochs.current.members):  # a node that has begun to leave does not count
+            await self._scatter(slot, stripe, chunks, whole)
+            members = now
+        self._totals.stripes["written"] += 1
+
+    async def read(
+        self, slot: int, stripe: PartRef, span: range, source: Callable[[PartRef], Awaitable[bytes]] | None = None
+    ) -> bytes:
+        """Some bytes of a stripe, verified. Without enough shards they come from `source`, and are stored again.
+
+        Raises BadBytes if they are lost, NoQuorum if they may not be.
+        """
+        try:
+            return await self._from_shards(slot, stripe, span)
+        except (BadBytes, NoQuorum) as error:
+            if source is None:
+                raise
+            try:
+                content = await source(stripe)
+            except ArchiveError as too:
+                kind = type(error) if isinstance(too, NotInArchive | ArchiveCorrupted) else NoQuorum
+                raise kind(f"{error}; the archive: {too}") from too
+        with suppress(NoQuorum):
+            await self.store(slot, stripe, [content])
+        return content[span.start : span.stop]
+
+    async def _from_shards(self, slot: int, stripe: PartRef, span: range) -> bytes:
+        code = shard.code_of(stripe)
+        wanted = codec.covering(code, stripe.size_bytes, span)
+        gathering = Gathering(self._holders, slot, stripe, _at_home(self._homes.of(slot, code).nodes))
+        shards = list((await gathering.run(wanted)).values())
+        self._totals.stripes.update(read=1, hedged=int(gathering.was_hedged))
+        if [each.number for each in shards] == list(wanted):
+            shards = shard.rebuilt(shards, wanted)  # nothing to decode: this only compares their headers
+        else:
+            self._totals.stripes["decoded"] += 1
+            shards = await asyncio.to_thread(shard.rebuilt, shards, wanted)
+            if gathering.has_missed:
+                self._holders.own.on_damage(slot, stripe)
+        each_bytes = codec.shard_bytes(code, stripe.size_bytes)
+        return b"".join(
+            each.content[max(0, span.start - each.number * each_bytes) : span.stop - each.number * each_bytes]
+            for each in shards
+        )
+
+    async def _scatter(self, slot: int, stripe: PartRef, chunks: Sequence[bytes], whole: bool) -> None:
+        code = shard.code_of(stripe)
+        layout = self._homes.of(slot, code)
+        targets, task = _at_home(layout.nodes), self._holders.own.new_task()
+        stored: Seen = {}
+
+        def suffice(copies: Collection[Copy]) -> bool:
+            return len(copies) == code.width if whole else is_durable(code, copies, layout.domain)
+
+        def check_hope(left: Collection[Copy]) -> None:
+            if not suffice([*stored, *(copy for copy in left if copy not in stored and self._holders.is_up(copy[0]))]):
+                raise NoQuorum(f"too few of the nodes {', '.join(layout.nodes)} take their shards of {code}")
+
+        async def put(node: str, one: Shard) -> None:
+            stored[node, one.number] = await self._holders.put(node, slot, one, task)
+
+        def ended(sending: asyncio.Task[AmberioError | None]) -> None:
+            if sending.cancelled() or sending.exception() or sending.result():
+                self._holders.own.on_damage(slot, stripe)
+
+        check_hope(targets)
+        shards = await asyncio.to_thread(shard.split, stripe, chunks)
+        sends = [(node, len(shards[index].content), partial(put, node, shards[index])) for node, index in targets]
+        del shards  # each is freed once it is sent
+        with self.lanes.sending(sends) as tasks:
+            left = dict(zip(tasks, targets, strict=True))
+            while not suffice(stored):
+                check_hope(left.values())
+                await asyncio.wait(left, timeout=HEDGE_S, return_when=asyncio.FIRST_COMPLETED)
+                left = {each: copy for each, copy in left.items() if not each.done()}
+            for each in tasks:
+                each.add_done_callback(ended)
+        self._tracer.emit(
+            events.StoreStripe(
+                stripe=traced(slot, stripe),
+                task=task,
+                cause=causes(*stored.values()),
+                code=shape(stripe),
+                counted=tuple(stored),
+            )
+        )
+
+
+def _at_home(nodes: Sequence[str]) -> list[Copy]:
+    return [(node, index) for index, node in enumerate(nodes)]

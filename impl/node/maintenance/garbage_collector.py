@@ -1,0 +1,231 @@
+"""Deletes parts that no head refers to, and fetches parts that a head refers to but that are missing here.
+
+Each node judges its own disk by its own registers. That is enough, as no replica accepts a head without having all of
+its parts (naming.py): the parts of a chosen head are on every disk whose replica accepted it, and none of these deletes
+them, as its own registers refer to them. A replica that is behind may delete parts that others refer to; it fetches
+them again before it catches up.
+
+What makes it safe:
+
+- *A part is stored again, read or held while it is judged* (reused by another upload, or by a head that is being
+  written): any such use takes it off the list of unused parts. Only parts on the list are deleted, and both happen
+  under one lock (impl/storage/uses.py). A part enters the list when it is seen unused, and is deleted only after a
+  later pass. So the registers were read again after it entered, and it was not used since.
+- *The disk is ahead of the node*: a pass reads a commit before its thread has reported it. Until then the node goes by
+  the head before it, and takes that one's parts for granted. So nothing is deleted until such commits are reported.
+- *Uploads in progress*: parts are stored before anything refers to them. For the registered parts of multipart uploads
+  (/p/...), all nodes are asked, by quorum, in the same pass that deletes, and their answer is used for at most half of
+  the grace period. All other parts are covered by the grace period. For objects, it limits extra work and is not needed
+  for safety: a head that arrives later has its parts fetched again, or is refused, and was not written. The register of
+  an upload's part, however, is accepted without a check. If a coordinator stalls for more than half of the grace period
+  between storing such a part and registering it, it may acknowledge a part that is gone, and completing that upload
+  fails. No object is lost by that.
+- *Time* is this process's monotonic clock. A jump of the wall clock deletes nothing, and a restart begins the grace
+  period again.
+- *A crash at any point*: a file exists or it does not, and a power cut may bring one back; nothing else is durable
+  here.
+- *A read in progress* of an object that is overwritten has the grace period to finish.
+- *A row that has rotted* may name any part of its slot, so all of these stay until it is recovered. Without another
+  replica, an operator has to see to that.
+- *A disk that has failed*, of several, no longer says what its registers refer to, so its parts are not judged, nor
+  deleted if it fails during a pass.
+
+Bounds: a pass holds about FILES_MAX names, reads the registers in pages, and pauses between them.
+"""
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from typing import Final
+
+import structlog
+from prometheus_client import Metric
+from prometheus_client.registry import Collector
+
+from impl import metrics
+from impl.environment import Clock
+from impl.errors import AmberioError
+from impl.model import UPLOAD_PARTS_START, UPLOADS_START, PartRef, replicated
+from impl.node.coordinator.lister import Lister
+from impl.node.coordinator.uploads import Uploads
+from impl.node.topology import Topology
+from impl.protocol.garbage import grace_is_over, named_by, named_by_uploads
+from impl.protocol.tiering import may_evict
+from impl.storage.interface import Upkeep
+from impl.storage.parts import PartStore
+from impl.storage.uses import Part
+
+FILES_MAX: Final = 100_000
+"""Parts judged at a time; if there are more, a pass reads all registers several times."""
+FULL_GRACE_S: Final = 600.0
+"""The longest grace period on a full disk, as deletes must free space; a body must not take longer than that to
+arrive."""
+SLOTS_AT_ONCE: Final = 64
+MISSING_MAX: Final = 1000
+"""Missing parts that one pass fetches; the next pass continues."""
+PAGE: Final = 500
+UPLOADS_PAGE: Final = 1000
+PAGE_REST_S: Final = 0.01
+
+log = structlog.get_logger(__name__)
+
+
+async def uploaded(lister: Lister) -> AsyncIterator[set[PartRef]]:
+    """The parts that unfinished uploads refer to, as reported by a quorum of all registers; in pages."""
+    after: str | None = None
+    while True:
+        page = await lister.page(UPLOAD_PARTS_START, UPLOADS_PAGE, after, include_deleted=False)
+        yield named_by_uploads(head for _, head in page.items)
+        after = page.next_after
+        if after is None:
+            return
+
+
+async def of_uploads(lister: Lister, digests: set[str]) -> set[str]:
+    """Those of these replicated parts that an unfinished upload refers to."""
+    return {ref.digest async for refs in uploaded(lister) for ref in replicated(refs) if ref.digest in digests}
+
+
+EndUploads = Callable[[], Awaitable[None]]
+
+
+async def nothing_to_end() -> None:
+    """The default without an API that has uploads."""
+
+
+class GarbageCollector(Collector):
+    """Reduces the parts on one node's disk to those that its heads refer to.
+
+    If this node has registers of uploads, a look begins with `end_uploads`. It deletes those of uploads that are over,
+    so that they refer to nothing any more.
+    """
+
+    def __init__(
+        self,
+        topology: Topology,
+        store: Upkeep,
+        parts: PartStore,
+        uploads: Uploads,
+        lister: Lister,
+        *,
+        clock: Clock,
+        grace_s: float,
+        evicts: bool,
+        is_full: Callable[[], bool] = lambda: False,
+    ) -> None:
+        """`is_full`: is a disk of this node full? Then the grace period is FULL_GRACE_S at most."""
+        self._is_full = is_full
+        self._groups = topology.groups
+        self._locate = topology.locate
+        self._slots = topology.stored_slots
+        self._store = store
+        self._parts = parts
+        self._lister = lister
+        self._evicts = evicts
+        self._uploads = uploads
+        self._clock = clock
+        self._usual_grace_s = grace_s
+        self.end_uploads: EndUploads = nothing_to_end
+        self._looks = 0
+        self._missing = 0
+        self._fetched = 0
+        self._unreadable: set[int] = set()
+
+    def collect(self) -> Iterator[Metric]:
+        """The metrics of the garbage collector, for Prometheus. The part store counts the parts that were deleted."""
+        yield metrics.GC_LOOKS.of(self._looks)
+        yield metrics.GC_MISSING.of(self._missing)
+        yield metrics.GC_FETCHED.of(self._fetched)
+        yield metrics.GC_SLOTS_UNREADABLE.of(len(self._unreadable))
+
+    @property
+    def grace_s(self) -> float:
+        """The grace period as it is now."""
+        return min(self._usual_grace_s, FULL_GRACE_S) if self._is_full() else self._usual_grace_s
+
+    async def look(self) -> None:
+        """Judge every part of this node once. Raises NoQuorum, PeerError, InternalError."""
+        try:
+            if await self._lister.has_here(UPLOADS_START) or await self._lister.has_here(UPLOAD_PARTS_START):
+                await self.end_uploads()
+        except AmberioError as error:  # the next look tries again, and the parts can be judged all the same
+            log.warning("uploads that are over are not ended", reason=str(error))
+        slots: list[int] = []
+        present: set[Part] = set()
+        mine = [slot for slot in self._slots if self._store.is_serving(slot)]
+        for first in range(0, len(mine), SLOTS_AT_ONCE):
+            some = mine[first : first + SLOTS_AT_ONCE]
+            slots += some
+            present.update(await self._parts.names(some))
+            if len(present) >= FILES_MAX:
+                await self._judge(frozenset(slots), present)
+                slots, present = [], set()
+        if slots:
+            await self._judge(frozenset(slots), present)
+        self._looks += 1
+        if self._unreadable:
+            log.warning(
+                "parts are kept, as corrupt objects may name them; see docs/internals/bit-rot.md",
+                slots=len(self._unreadable),
+            )
+
+    async def _judge(self, slots: frozenset[int], present: set[Part]) -> None:
+        self._parts.uses.forget_gone(slots, present)
+        unused = set(present)
+        missing: dict[Part, PartRef] = {}
+        self._unreadable -= slots
+        async for part, ref, is_evicted in self._named(slots):
+            unused.discard(part)
+            if part not in present and not is_evicted and len(missing) < MISSING_MAX:
+                missing[part] = ref
+        unused = {(slot, digest) for slot, digest in unused if slot not in self._unreadable}
+        now_s = self._clock.monotonic_s()
+        # Sorted, as only so many are remembered: the order of a set would make two runs of one seed differ.
+        since_s = self._parts.uses.seen(present - unused, sorted(unused), now_s)
+        over = [part for part in grace_is_over(since_s, now_s, self.grace_s) if self._store.is_serving(part[0])]
+        if over:
+            await self._discard(over)
+        for slot in sorted({slot for slot, _ in missing}):
+            await self._fetch(slot, {digest: ref for (at, digest), ref in missing.items() if at == slot})
+
+    async def _named(self, slots: frozenset[int]) -> AsyncIterator[tuple[Part, PartRef, bool]]:
+        """Every part of these slots that a head of this node refers to, and whether it may have been evicted.
+
+        Notes the slots with rows that cannot be read.
+        """
+        after: str | None = ""
+        while after is not None:
+            page = await self._store.registers_with_parts(after, PAGE)
+            after = page.next_after
+            self._unreadable |= slots & {self._locate(row.path)[0] for row in page.rotten}
+            for path, slot, register in page.registers:
+                if slot not in slots or path.startswith(UPLOAD_PARTS_START) or register.head is None:
+                    continue
+                may_be_evicted = self._evicts and may_evict(register)
+                for version in named_by(register.head):
+                    is_evicted = may_be_evicted and version == register.head.current
+                    for ref in replicated(version.parts):
+                        yield (slot, ref.digest), ref, is_evicted
+            await self._clock.sleep(PAGE_REST_S)
+
+    async def _discard(self, unused: Sequence[Part]) -> None:
+        await self._store.await_steps()
+        began_s = self._clock.monotonic_s()
+        uploading = await of_uploads(self._lister, {digest for _, digest in unused})
+        count = 0
+        for slot, digest in unused:
+            if digest in uploading:
+                self._parts.uses.used((slot, digest))
+            elif self._clock.monotonic_s() - began_s <= self.grace_s / 2:
+                count += await self._parts.discard(slot, digest)
+        if count:
+            log.info("collected parts that no head names", parts=count)
+
+    async def _fetch(self, slot: int, missing: dict[str, PartRef]) -> None:
+        """Fetch parts that heads of this node refer to, and that are missing here."""
+        for digest in await self._parts.missing(slot, list(missing)):
+            self._missing += 1
+            try:
+                await self._uploads.have(slot, self._groups[slot], [missing[digest]])
+            except AmberioError as error:
+                log.error("a part that a head names is missing", slot=slot, digest=digest, reason=str(error))
+            else:
+                self._fetched += 1

@@ -1,0 +1,201 @@
+"""Healing: this node finds what other replicas have accepted and it has not, and adopts it.
+
+Each node heals only itself, so no two undo each other's work, and it asks the others only for what they would report to
+a reader. Slots are compared by digest, then path by path by accepted ballot. The parts of a head are fetched before the
+head is adopted. If a promise forbids adopting a head, a full round of the register settles it. Spec: Adopt.
+"""
+
+import asyncio
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
+from typing import Final, Literal
+
+import msgspec
+import structlog
+from prometheus_client import Metric
+from prometheus_client.registry import Collector
+
+from impl import metrics
+from impl.cluster.peers import Peers
+from impl.errors import AmberioError, InvalidArgument, NotReady, PeerError, RegisterLost
+from impl.model import Ballot
+from impl.node.coordinator.coordinator import Coordinator
+from impl.node.limits import Timing
+from impl.node.replica import records
+from impl.node.replica.part_pinning import Naming
+from impl.node.topology import Topology
+from impl.protocol.acceptor import on_adopt
+from impl.protocol.change import READ
+from impl.protocol.messages import Read, State
+from impl.protocol.tombstones import needs_no_tombstone
+from impl.storage.interface import ReplicaState
+
+HEALS_AT_ONCE_MAX: Final = 8
+"""More at once would hardly heal faster, and would slow down clients (ci/bench/healing_cost.py)."""
+PATHS_MAX: Final = 2000
+"""How many paths, with their ballots, to ask for at a time."""
+
+Outcome = Literal["healed", "forgotten", "failed"]
+log = structlog.get_logger(__name__)
+
+
+class Healed(msgspec.Struct):
+    """The result of a comparison with another node: paths that were behind, and how many caught up or failed."""
+
+    behind: int = 0
+    healed: int = 0
+    errors: int = 0
+
+
+class HealingMetrics(Collector):
+    """The totals of healing since the start, for Prometheus."""
+
+    def __init__(self, total: Healed) -> None:
+        self._total = total
+
+    def collect(self) -> Iterator[Metric]:
+        """The metrics of healing."""
+        yield metrics.HEALING_BEHIND.of(self._total.behind)
+        yield metrics.HEALING_HEALED.of(self._total.healed)
+        yield metrics.HEALING_ERRORS.of(self._total.errors)
+
+
+class Healer:
+    """Keeps one node's registers up to date."""
+
+    def __init__(
+        self,
+        topology: Topology,
+        store: ReplicaState,
+        naming: Naming,
+        coordinator: Coordinator,
+        peers: Peers,
+        *,
+        timing: Timing,
+    ) -> None:
+        self._node_id = topology.node_id
+        self._topology = topology
+        self._others = topology.others
+        self._groups = topology.groups
+        self._locate = topology.locate
+        self._reads = topology.read_ids("h")
+        self._store = store
+        self._peers = peers
+        self._coordinator = coordinator
+        self._naming = naming
+        self._timing = timing
+        self._limit = asyncio.Semaphore(HEALS_AT_ONCE_MAX)
+        self.total = Healed()
+
+    async def look(self) -> None:
+        """Compare with every other node; one that cannot be reached is retried in the next pass."""
+        for node in tuple(self._others):
+            try:
+                found = await self.compare(node)
+            except AmberioError as error:
+                log.debug("not compared", node=node, reason=str(error))
+                continue
+            if found.behind:
+                log.info("healed", source=node, behind=found.behind, healed=found.healed, errors=found.errors)
+
+    async def compare(self, node: str) -> Healed:
+        """Adopt what `node` has accepted and this node has not, in all slots that both hold. Raises PeerError."""
+        found = Healed()
+        slots = await self._different(node)
+        after: str | None = None
+        while slots:
+            page = await self._peers.accepted(node, sorted(slots), after, PATHS_MAX, self._timing.step_s)
+            await self.heal(node, page.ballots, found)
+            after = page.next_after
+            if after is None:
+                break
+        return found
+
+    async def repair(self, source: str, slot: int, paths: Sequence[str], dry_run: bool) -> Healed:
+        """Adopt what `source` has accepted in a slot, for these paths or for all. Raises InvalidArgument, PeerError."""
+        for node in (source, self._node_id):
+            if node not in self._groups[slot].nodes:
+                held = ", ".join(self._groups[slot].nodes)
+                raise InvalidArgument(f"{node} holds no replica of slot {slot}; those are {held}")
+        if source == self._node_id:
+            raise InvalidArgument(f"{source} cannot be repaired from itself; name another replica of slot {slot}")
+        wanted = frozenset(paths)
+        found = Healed()
+        after: str | None = None
+        while True:
+            page = await self._peers.accepted(source, [slot], after, PATHS_MAX, self._timing.step_s)
+            ballots = [(path, accepted) for path, accepted in page.ballots if not wanted or path in wanted]
+            await self.heal(source, ballots, found, dry_run)
+            after = page.next_after
+            if after is None:
+                return found
+
+    async def _different(self, node: str) -> set[int]:
+        """The slots that both nodes hold, on a disk in service, and whose digests differ.
+
+        A receiver does not count yet: healing would copy its slots a second time, and past the rate limit.
+        """
+        theirs = await self._peers.digests(node, self._timing.step_s)
+        ours = self._store.digests.all()
+        return {
+            slot
+            for slot, digest in theirs.items()
+            if digest != ours.get(slot, 0)
+            and {node, self._node_id} <= set(self._groups[slot].source.nodes)
+            and self._store.is_serving(slot)
+            and slot not in self._store.behind
+        }
+
+    async def heal(
+        self, node: str, ballots: Iterable[tuple[str, Ballot]], found: Healed, dry_run: bool = False
+    ) -> None:
+        """For each of these paths, adopt what `node` has accepted if its ballot is higher than ours."""
+        behind: list[str] = []
+        for path, accepted in ballots:
+            if self._locate(path)[0] in self._store.behind:
+                continue  # this replica lost its disk, and takes over what the others have (rejoiner.py)
+            try:
+                own = (await self._store.read(path)).accepted
+            except RegisterLost:
+                continue  # the recoverer takes care of it
+            if accepted > own:
+                behind.append(path)
+        if dry_run:
+            found.behind += len(behind)
+            return
+        outcomes = await asyncio.gather(*(self._heal(node, path) for path in behind))
+        for so_far in (found, self.total):
+            so_far.behind += len(outcomes) - outcomes.count("forgotten")
+            so_far.healed += outcomes.count("healed")
+            so_far.errors += outcomes.count("failed")
+
+    async def _heal(self, node: str, path: str) -> Outcome:
+        async with self._limit:
+            try:
+                return "healed" if await self._adopt(node, path) else "forgotten"
+            except AmberioError as error:
+                log.warning("not healed", path=path, source=node, reason=str(error))
+                return "failed"
+
+    async def _adopt(self, node: str, path: str) -> bool:
+        """Adopt what `node` has; False if that is only a tombstone, and we need none."""
+        read, epoch = next(self._reads), self._topology.epoch
+        found = await self._ask(node, path, read)
+        if needs_no_tombstone(await self._store.read(path), found):
+            return False
+        if epoch != self._topology.epoch or self._topology.is_foreign(path):
+            raise NotReady("the membership has changed meanwhile")
+        slot, _ = self._locate(path)
+        decide = partial(on_adopt, path=path, read=read, found=found)
+        async with self._naming.held(path, found.head):
+            committed = await self._store.apply(path, slot, decide)
+        records.take_over(self._store, path, slot, (found,))
+        if not committed.taken and found.accepted > committed.found.accepted:
+            await self._coordinator.run(path, READ)
+        return True
+
+    async def _ask(self, node: str, path: str, read: str) -> State:
+        answer = await self._peers.ask(node, Read(path, read, body=True), self._timing.step_s)
+        if isinstance(answer, State):
+            return answer
+        raise answer if isinstance(answer, AmberioError) else PeerError(f"{node} does not return {path!r}: {answer}")

@@ -1,0 +1,79 @@
+"""Recovers registers whose rows have rotted on this node's disk, as soon as they are found.
+
+Such a register is lost to this node: it neither promises, accepts nor reports there (impl/storage/registers.py), until
+it has taken over what the others have, as after a lost disk. Spec: Rejoin of spec/tla/Healing.tla.
+"""
+
+import asyncio
+from collections.abc import Iterator
+from typing import Final
+
+import structlog
+from prometheus_client import Metric
+from prometheus_client.registry import Collector
+
+from impl import metrics
+from impl.environment import Clock
+from impl.errors import AmberioError, BadBytes
+from impl.node.coordinator.coordinator import Coordinator
+from impl.storage.interface import Registers
+
+AT_ONCE_MAX: Final = 8
+AGAIN_S: Final = 1.0
+"""The pause before a retry, if too few other replicas could be reached."""
+BATCH: Final = 1000
+"""Paths whose recovery is begun together. None may be dropped: the store reports a lost register only once."""
+
+log = structlog.get_logger(__name__)
+
+
+class Recoverer(Collector):
+    """Recovers the lost registers of one node."""
+
+    def __init__(self, store: Registers, coordinator: Coordinator, clock: Clock) -> None:
+        self._store = store
+        self._coordinator = coordinator
+        self._clock = clock
+        self._lost: dict[str, None] = {}
+        self._more = asyncio.Event()
+        self._limit = asyncio.Semaphore(AT_ONCE_MAX)
+        self.recovered = 0
+        store.report_lost(self._add)
+
+    def collect(self) -> Iterator[Metric]:
+        """The metrics of the recoverer, for Prometheus."""
+        yield metrics.REGISTERS_LOST.of(len(self._lost))
+        yield metrics.REGISTERS_RECOVERED.of(self.recovered)
+
+    def _add(self, path: str) -> None:
+        self._lost[path] = None
+        self._more.set()
+
+    async def until_more(self) -> None:
+        """Wait until there is something to recover; if a path is left from before, only for AGAIN_S."""
+        if self._lost:
+            await self._clock.sleep(AGAIN_S)
+        else:
+            await self._more.wait()
+
+    async def look(self) -> None:
+        """Try to recover all lost registers."""
+        self._more.clear()
+        lost = tuple(self._lost)
+        for first in range(0, len(lost), BATCH):
+            await asyncio.gather(*map(self._recover, lost[first : first + BATCH]))
+
+    async def _recover(self, path: str) -> None:
+        async with self._limit:
+            try:
+                await self._coordinator.rejoin(path)
+            except BadBytes as error:
+                log.error("a register cannot be recovered", path=path, reason=str(error))
+                self._lost.pop(path, None)
+                return
+            except AmberioError as error:
+                log.warning("a register cannot be recovered yet", path=path, reason=str(error))
+                return
+        self._lost.pop(path, None)
+        self.recovered += 1
+        log.info("recovered a register", path=path)

@@ -1,0 +1,161 @@
+"""Scrubbing: reads everything on this node's disk at a bounded rate, and repairs what has rotted.
+
+Parts are checked against their digests. A rotten part is moved aside (parts.py) and fetched from another replica. Rows
+are checked against their checksums, from the first path to the last. A register whose row has rotted is rewritten from
+memory, or is lost and recovered from others (recoverer.py). Then all pages of the databases are checked: indexes, small
+tables, free pages. Parts and rows are scrubbed side by side, each at a rate of its own: after each read, the scrubber
+sleeps for as long as that many bytes may take, and it rests after each pass.
+
+The position in the parts is stored with the registers, slot by slot, so that a pass continues after a restart, at the
+beginning of a slot.
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+import msgspec
+import structlog
+from prometheus_client import Metric
+from prometheus_client.registry import Collector
+
+from impl import metrics
+from impl.environment import Clock
+from impl.errors import AmberioError, BadBytes, InternalError
+from impl.model import PART_BYTES, PartRef
+from impl.node.coordinator.uploads import Uploads
+from impl.node.topology import Topology
+from impl.storage.interface import Upkeep
+from impl.storage.parts import PartStore
+from impl.storage.sqlite.pages import PAGE_BYTES
+
+REMEMBER_S: Final = 10.0
+SLOTS_AT_ONCE: Final = 32
+ROWS_PAGE: Final = 64
+"""Rows read at once: some 4 MiB at most."""
+ROW_BYTES_MIN: Final = 1024
+"""What a row counts as at least: the cost of a small one is that of decoding it."""
+PAGES_AT_ONCE: Final = 256
+
+log = structlog.get_logger(__name__)
+
+
+class Scrubbed(msgspec.Struct):
+    """The totals of scrubbing parts since the start."""
+
+    passes: int = 0
+    parts: int = 0
+    size_bytes: int = 0
+    rotten: int = 0
+    repaired: int = 0
+
+
+class Scrubber(Collector):
+    """Checks the parts on one node's disk, in endless passes."""
+
+    place_key = "scrubbed_slots"
+    """The stored counter of how many of the node's slots the current pass has finished."""
+
+    def __init__(
+        self,
+        topology: Topology,
+        store: Upkeep,
+        parts: PartStore,
+        uploads: Uploads,
+        *,
+        clock: Clock,
+        bytes_per_s: int,
+    ) -> None:
+        self._groups = topology.groups
+        self._slots = topology.slots
+        self._store = store
+        self._parts = parts
+        self._uploads = uploads
+        self._clock = clock
+        self._bytes_per_s = bytes_per_s
+        self._place = 0
+        self.total = Scrubbed()
+
+    def collect(self) -> Iterator[Metric]:
+        """The metrics of scrubbing parts, for Prometheus."""
+        total = self.total
+        yield metrics.SCRUB_PASSES.of(total.passes)
+        yield metrics.SCRUB_PARTS.of(total.parts)
+        yield metrics.SCRUB_BYTES.of(total.size_bytes)
+        yield metrics.SCRUB_ROTTEN.of(total.rotten)
+        yield metrics.SCRUB_REPAIRED.of(total.repaired)
+        yield metrics.SCRUB_PLACE.of(self._place)
+
+    async def scrub(self) -> None:
+        """Continue the current pass to its end. Raises InternalError if the disk fails."""
+        self._place = await self._store.recall(self.place_key)
+        remembered_s = self._clock.monotonic_s()
+        for first in range(self._place, len(self._slots), SLOTS_AT_ONCE):
+            names = await self._parts.names(self._slots[first : first + SLOTS_AT_ONCE])
+            for place, slot in enumerate(self._slots[first : first + SLOTS_AT_ONCE], start=first):
+                for _, digest in (each for each in names if each[0] == slot and self._parts.is_name(each[1])):
+                    await self._check_part(slot, digest)
+                self._place = place + 1
+                if self._clock.monotonic_s() - remembered_s >= REMEMBER_S:
+                    await self._store.remember(self.place_key, self._place)
+                    remembered_s = self._clock.monotonic_s()
+        await self._store.remember(self.place_key, 0)
+        self._place = 0
+        self.total.passes += 1
+
+    async def _check_part(self, slot: int, digest: str) -> None:
+        try:
+            size_bytes = await self._parts.check(slot, digest)
+        except (BadBytes, InternalError):  # rotten, or on a sector that cannot be read
+            self.total.rotten += 1
+            await self._mend_part(slot, digest)
+            await self._clock.sleep(PART_BYTES / self._bytes_per_s)  # a disk that fails must not flood other nodes
+            return
+        if size_bytes is not None:
+            self.total.parts += 1
+            await self._pay(size_bytes)
+
+    async def _mend_part(self, slot: int, digest: str) -> None:
+        try:
+            await self._uploads.have(slot, self._groups[slot], [PartRef(digest, 0)])
+        except AmberioError as error:
+            # if a head refers to it, the garbage collector tries again; otherwise nothing is lost
+            log.error("a part has rotted, and no other replica has it", slot=slot, digest=digest, reason=str(error))
+        else:
+            self.total.repaired += 1
+
+    async def _pay(self, size_bytes: int) -> None:
+        self.total.size_bytes += size_bytes
+        await self._clock.sleep(size_bytes / self._bytes_per_s)
+
+
+class RowScrubber(Collector):
+    """Checks the rows of one node's registers, in endless passes."""
+
+    def __init__(self, store: Upkeep, clock: Clock, bytes_per_s: int) -> None:
+        self._store = store
+        self._clock = clock
+        self._bytes_per_s = bytes_per_s
+        self._passes = 0
+        self._rows = 0
+        self._rotten = 0
+
+    def collect(self) -> Iterator[Metric]:
+        """The metrics of scrubbing rows, for Prometheus."""
+        yield metrics.SCRUB_ROW_PASSES.of(self._passes)
+        yield metrics.SCRUB_ROWS.of(self._rows)
+        yield metrics.SCRUB_ROTTEN_ROWS.of(self._rotten)
+
+    async def scrub(self) -> None:
+        """Make one pass. Raises InternalError if the disk fails."""
+        after: str | None = ""
+        while after is not None:
+            checked = await self._store.check_page(after, ROWS_PAGE)
+            self._rows += checked.rows
+            self._rotten += len(checked.rotten)
+            after = checked.next_after
+            await self._clock.sleep(max(checked.size_bytes, checked.rows * ROW_BYTES_MIN) / self._bytes_per_s)
+        first = 0
+        while read := await self._store.check_file(first, PAGES_AT_ONCE):
+            first += read
+            await self._clock.sleep(read * PAGE_BYTES / self._bytes_per_s)
+        self._passes += 1

@@ -1,0 +1,208 @@
+"""Collecting tombstones: this node forgets a deletion once no replica needs to learn of it any more.
+
+Each node forgets for itself. It asks every replica for what it would report to a reader, and the replies decide
+(`impl/protocol/tombstones.py`). The minimum age of a tombstone is for people and their retries; safety does not depend
+on it. A replica that is down keeps all others from forgetting what it may hold. Spec: Collect.
+"""
+
+import asyncio
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Final
+
+import msgspec
+import structlog
+from prometheus_client import Metric
+from prometheus_client.registry import Collector
+
+from impl import metrics
+from impl.cluster.peers import Peers
+from impl.environment import Clock
+from impl.errors import AmberioError
+from impl.model import Ballot, Register
+from impl.node.limits import Timing
+from impl.node.replica.replica import Replica
+from impl.node.topology import Topology
+from impl.protocol.messages import Read, Reply, State
+from impl.protocol.tombstones import is_forgettable, may_collect, on_collect
+from impl.storage.interface import ReplicaState
+
+COLLECTS_AT_ONCE_MAX: Final = 16
+PAGE: Final = 500
+"""How many tombstones to read before a pause; the forgettable ones among them are then asked about."""
+REST_S: Final = 0.02
+"""The pause after each page, and after each COLLECTS_AT_ONCE_MAX tombstones, which bounds the rate."""
+WATCHED_MAX: Final = 100_000
+"""How many tombstones to track until they are old enough; any others follow when these are gone."""
+
+log = structlog.get_logger(__name__)
+IsTiered = Callable[[str], bool]
+
+
+def never_tiered(path: str) -> bool:
+    """The default without an archive."""
+    return False
+
+
+def always() -> bool:
+    """The default: tombstones may always be forgotten."""
+    return True
+
+
+class Collected(msgspec.Struct):
+    """The totals since the start: tombstones that are still here, those forgotten, and attempts that failed."""
+
+    watched: int = 0
+    collected: int = 0
+    kept: int = 0
+
+
+class CollectorMetrics(Collector):
+    """The totals of collecting tombstones since the start, for Prometheus."""
+
+    def __init__(self, total: Collected) -> None:
+        self._total = total
+
+    def collect(self) -> Iterator[Metric]:
+        """The metrics of collecting tombstones."""
+        yield metrics.TOMBSTONES_COLLECTED.of(self._total.collected)
+        yield metrics.TOMBSTONES_KEPT.of(self._total.kept)
+        yield metrics.TOMBSTONES_WATCHED.of(self._total.watched)
+
+
+class TombstoneCollector:
+    """Forgets one node's tombstones.
+
+    `is_tiered` returns whether a path goes to the archive, `may_forget` whether anything may be forgotten yet.
+    """
+
+    def __init__(
+        self,
+        topology: Topology,
+        store: ReplicaState,
+        replica: Replica,
+        peers: Peers,
+        *,
+        clock: Clock,
+        timing: Timing,
+        grace_s: float,
+        is_tiered: IsTiered = never_tiered,
+        may_forget: Callable[[], bool] = always,
+    ) -> None:
+        self._node_id = topology.node_id
+        self._locate = topology.locate
+        self._reads = topology.read_ids("c")
+        self._store = store
+        self._replica = replica
+        self._peers = peers
+        self._clock = clock
+        self._timing = timing
+        self._grace_s = grace_s
+        self._is_tiered = is_tiered
+        self._may_forget = may_forget
+        # when each tombstone was first seen, by this process's monotonic clock; a restart begins again
+        self._seen_s: dict[str, tuple[Ballot, float]] = {}
+        self.total = Collected()
+        self._reply_epoch = 0
+        self.is_settled: Callable[[], bool] = always
+        """Has the node recorded an epoch in which no move can begin? Else one that is not asked may have a path."""
+        self._forgetting = 0
+        self._quiet = asyncio.Event()
+        self._quiet.set()
+
+    def forget_replies(self) -> None:
+        """A node lost its disk: do not forget anything because of replies received so far (spec: Meet)."""
+        self._reply_epoch += 1
+
+    async def quiet(self) -> None:
+        """Wait until no tombstone is being forgotten because of earlier replies."""
+        await self._quiet.wait()
+
+    async def collect(self) -> int:
+        """Check every tombstone once, and forget what may be forgotten; returns how many. Raises InternalError."""
+        before, collected = self._seen_s, 0
+        self._seen_s = {}
+        after = ""
+        while True:
+            page = await self._store.tombstones(after, PAGE)
+            rows = ((row.path, row.register) for row in page.intact)
+            due = [(path, each.accepted) for path, each in rows if self._is_due(path, each, before)]
+            for first in range(0, len(due), COLLECTS_AT_ONCE_MAX):
+                batch = due[first : first + COLLECTS_AT_ONCE_MAX]
+                outcomes = await asyncio.gather(*(self._collect(path, accepted) for path, accepted in batch))
+                collected += sum(outcomes)
+                self.total.kept += len(outcomes) - sum(outcomes)
+                self.total.collected += sum(outcomes)
+                await self._clock.sleep(REST_S)
+            if page.next_after is None:
+                break
+            after = page.next_after
+            await self._clock.sleep(REST_S)
+        self.total.watched = len(self._seen_s)
+        if collected:
+            log.info("forgot tombstones", collected=collected)
+        return collected
+
+    def _is_due(self, path: str, register: Register, before: dict[str, tuple[Ballot, float]]) -> bool:
+        """May this be forgotten, and has the grace period passed since it was first seen?"""
+        is_ours = self._node_id in self._locate(path)[1].nodes
+        if not is_ours or not is_forgettable(register, self._is_tiered(path)):
+            return False
+        now_s = self._clock.monotonic_s()
+        known, since_s = before.get(path, (None, now_s))
+        if known != register.accepted:
+            since_s = now_s
+        if len(self._seen_s) < WATCHED_MAX:
+            self._seen_s[path] = (register.accepted, since_s)
+        return now_s - since_s >= self._grace_s and self._may_forget()
+
+    async def _collect(self, path: str, accepted: Ballot) -> bool:
+        try:
+            return await self._forget(path, accepted)
+        except Exception as error:  # a failure of one path must not block the others
+            if isinstance(error, AmberioError):
+                log.debug("not forgotten", path=path, reason=str(error))
+            else:
+                log.exception("not forgotten", path=path)
+            return False
+
+    async def _forget(self, path: str, accepted: Ballot) -> bool:
+        slot, group = self._locate(path)
+        if not self.is_settled() or self._node_id not in group.nodes:
+            return False
+        epoch = self._reply_epoch
+        if (await self._store.read(path)).accepted != accepted:
+            return False  # written since the scan: a newer tombstone has its own grace time
+        request = Read(path, next(self._reads))
+        replies = await asyncio.gather(*(self._ask(node, request) for node in group.nodes))
+        states = {node: reply for node, reply in zip(group.nodes, replies, strict=True) if isinstance(reply, State)}
+        if epoch != self._reply_epoch or not may_collect(accepted, group, states):
+            return False
+        decide = partial(
+            on_collect,
+            path=path,
+            read=request.read,
+            accepted=accepted,
+            states=states,
+            is_tiered=self._is_tiered(path),
+        )
+        self._forgetting += 1
+        self._quiet.clear()
+        try:
+            return (await self._store.apply(path, slot, decide)).taken
+        finally:
+            self._forgetting -= 1
+            if not self._forgetting:
+                self._quiet.set()
+
+    async def _ask(self, node: str, request: Read) -> Reply | AmberioError:
+        if node != self._node_id:
+            return await self._peers.ask(node, request, self._timing.step_s)
+        reply: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
+
+        def respond(answer: Reply) -> None:
+            if not reply.done():
+                reply.set_result(answer)
+
+        self._replica.handle(request, respond)
+        return await reply

@@ -1,0 +1,167 @@
+"""What operators may ask of the membership. A request names a state, not a step, so it is safe to repeat."""
+
+from collections import Counter
+from collections.abc import Callable
+from typing import Annotated, Final, Literal
+
+import msgspec
+from msgspec import Meta
+from msgspec.structs import asdict, replace
+
+from impl.config.file import NODE_ID, NODES_MAX
+from impl.config.settings import Settings
+from impl.errors import InvalidArgument, MembershipConflict, Overloaded
+from impl.node.membership.addresses import check_address, check_distinct
+from impl.node.membership.calls import Calls, GetProgress, GetUsage, Progress
+from impl.node.membership.register import MembershipRegister
+from impl.node.node import Node
+from impl.protocol.membership import Member, Membership, goal, wanting
+
+ATTEMPTS_MAX: Final = 10
+HostAndPort = Annotated[str, Meta(max_length=260)]
+Copies = Annotated[int, Meta(ge=1, le=16)]
+
+
+class NodeChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """What is to be different about a node. A new one needs an address, and the state `active`.
+
+    One that `replaces` another takes over just its slots, once that is no longer active.
+    """
+
+    node: str
+    state: Literal["active", "leaving", "dead"] | None = None
+    address: HostAndPort | None = None
+    peer_address: HostAndPort | None = None
+    rack: Annotated[str, Meta(min_length=1, max_length=64)] | None = None
+    weight: Annotated[float, Meta(gt=0, le=1e9)] | None = None
+    replaces: str | None = None
+
+
+class MembershipChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """Changes that take effect together. With a new `factor`, the write quorum is a majority unless it is given."""
+
+    nodes: tuple[NodeChange, ...] = ()
+    factor: Copies | None = None
+    write_quorum: Copies | None = None
+    dry_run: bool = False
+
+
+class PaceChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """What is to be different about the pace of moves; see `Pace`."""
+
+    bytes_per_s: Annotated[int, Meta(ge=1024, le=2**50)] | None = None
+    is_paused: bool | None = None
+    dead_after_s: Annotated[float, Meta(ge=0, le=1e9)] | None = None
+
+
+class Plan(msgspec.Struct, frozen=True):
+    """How many slots each node will gain and lose. Size and time are estimates, the time for the rate limit alone."""
+
+    epoch: int
+    gains: dict[str, int]
+    losses: dict[str, int]
+    size_bytes: int
+    at_least_s: float
+
+
+class Changes:
+    """Carries out such requests at one node. Methods raise AmberioError; after OutcomeUnknown, ask again."""
+
+    def __init__(self, node: Node, settings: Settings, register: MembershipRegister, calls: Calls) -> None:
+        self._node = node
+        self._settings = settings
+        self._register = register
+        self._calls = calls
+
+    async def change(self, asked: MembershipChange) -> Plan:
+        """Record what is wanted, unless it is a dry run; the slots follow in the background."""
+        now = await self._register.read()
+        wanted = _changed(now, asked, self._settings)
+        usage = await self._calls.ask_all(self.nodes_up(), GetUsage(), int)
+        if not asked.dry_run:
+            wanted = await self._update(lambda latest: _changed(latest, asked, self._settings))
+        held = sum(node in usage for group in now.groups for node in group.nodes)
+        slot_bytes = sum(usage.values()) / max(1, held)
+        gains, losses = differences(wanted)
+        at_least_s = max(gains.values(), default=0) * slot_bytes / wanted.pace.bytes_per_s
+        return Plan(wanted.epoch, gains, losses, int(sum(gains.values()) * slot_bytes), round(at_least_s, 1))
+
+    async def set_pace(self, asked: PaceChange) -> Membership:
+        """Limit, pause or resume moves, or set after how long a node that is down counts as dead."""
+        return await self._update(lambda now: replace(now, pace=replace(now.pace, **_given(asked))))
+
+    async def progress(self) -> dict[str, Progress]:
+        """The progress of each node that answers."""
+        return await self._calls.ask_all(self.nodes_up(), GetProgress(), Progress)
+
+    def nodes_up(self) -> list[str]:
+        """The nodes that are worth asking."""
+        return [member.node_id for member in self._node.members() if member.status in ("healthy", "draining")]
+
+    async def _update(self, change: Callable[[Membership], Membership]) -> Membership:
+        for _ in range(ATTEMPTS_MAX):
+            now = await self._register.read()
+            if (wanted := change(now)) == now:
+                return now
+            if not now.epoch and (silent := sorted(set(self.nodes_up()).difference(await self.progress()))):
+                raise MembershipConflict(
+                    f"{', '.join(silent)} may run a version without membership changes; upgrade it first"
+                )
+            if await self._register.advance(wanted):
+                return replace(wanted, epoch=wanted.epoch + 1)
+        raise Overloaded("the membership is being changed all the time; try again")
+
+
+def differences(now: Membership) -> tuple[dict[str, int], dict[str, int]]:
+    """How many slots each node has yet to gain, and to lose."""
+    pairs = [] if now.is_settled else list(zip(now.table(now.placement), goal(now), strict=True))
+    gains = Counter(node for old, new in pairs for node in new if node not in old)
+    return dict(gains), dict(Counter(node for old, new in pairs for node in old if node not in new))
+
+
+def _changed(now: Membership, asked: MembershipChange, settings: Settings) -> Membership:
+    factor = asked.factor or now.factor
+    write_quorum = asked.write_quorum or (now.write_quorum if factor == now.factor else factor // 2 + 1)
+    wanted = wanting(now, [_member(now, change) for change in asked.nodes], factor, write_quorum)
+    if len(wanted.nodes("active")) > NODES_MAX:
+        raise MembershipConflict(f"at most {NODES_MAX} nodes make a cluster; replace one instead")
+    if reason := settings.log.why_not_shared(len(wanted.present)):
+        raise MembershipConflict(reason)
+    for change in asked.nodes:
+        if change.address:
+            check_distinct(settings, wanted, change.node)
+    return wanted
+
+
+def _member(now: Membership, change: NodeChange) -> Member:
+    found = now.member(change.node)
+    for address in (change.address, change.peer_address):
+        if address is not None:
+            check_address(address)
+    if change.rack is not None and not change.rack.isprintable():
+        raise InvalidArgument(f"{change.rack!r} is no name of a rack; use printable characters")
+    if found is None:
+        if change.state != "active" or not change.address:
+            known = ", ".join(now.present)
+            raise InvalidArgument(f"there is no node {change.node[:40]!r}; add it with its address, or use: {known}")
+        if not NODE_ID.fullmatch(change.node):
+            raise InvalidArgument(f"{change.node[:40]!r} is no name; use 1 to 32 letters, digits, '-' or '_'")
+        found = Member(change.node, change.node, 1.0)
+    is_further = (found.state, change.state) in (("removed", "leaving"), ("removed", "dead"), ("dead", "leaving"))
+    fields = _given(change)
+    if change.replaces is not None:
+        if (old := now.member(change.replaces)) is None:
+            raise InvalidArgument(
+                f"there is no node {change.replaces[:40]!r} to replace; use: {', '.join(now.present)}"
+            )
+        del fields["replaces"]
+        fields["placed_as"] = old.placed_as or old.node
+        if change.node in now.nodes("active") and found.placed_as != fields["placed_as"]:
+            raise MembershipConflict(
+                f"{change.node} is a member already; remove {old.node}, or replace it by a new node"
+            )
+    return found if is_further else replace(found, **fields)
+
+
+def _given(asked: msgspec.Struct) -> dict[str, object]:
+    return {name: value for name, value in asdict(asked).items() if value is not None}

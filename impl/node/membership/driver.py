@@ -1,0 +1,119 @@
+"""Takes the cluster from one epoch to the next until it is settled. Spec: Begin and Finish of Membership.tla.
+
+The first live node drives. If several believe that they are the first, the register lets one of them take each step.
+"""
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import Final
+
+from msgspec.structs import replace
+
+from impl.errors import AmberioError, NotReady
+from impl.node.membership.calls import Calls, GetProgress, Progress
+from impl.node.membership.ledger import Entry, Ledger
+from impl.node.membership.register import MembershipRegister
+from impl.node.startup.wiring import Common
+from impl.protocol.membership import Membership, advanced, finished, receivers, repairing, wanting
+
+ABSENT_S: Final = 30
+"""How long dead replicas wait for a receiver that is down. If others stand in for it, its slots are copied twice."""
+
+
+class Driver:
+    """Drives changes while it is this node's turn. Its progress says what it waits for."""
+
+    def __init__(
+        self,
+        common: Common,
+        register: MembershipRegister,
+        calls: Calls,
+        ledger: Ledger,
+        progress: Progress,
+    ) -> None:
+        self._common = common
+        self._epochs = common.record.epochs
+        self._register = register
+        self._calls = calls
+        self._ledger = ledger
+        self._progress = progress
+        self.check_shards: Callable[[], Awaitable[None]]
+        """Raises NotReady unless all shards of stripes are at their homes."""
+        self._next: Membership
+        self._planned_for: tuple[int, list[str]] | None = None
+        self._verified = (0, "")
+        self._down_since_s: dict[str, float] = {}
+
+    async def look(self) -> None:
+        """Take the next step, if it is due."""
+        common, now, waits_for = self._common, self._epochs.current, ""
+        overdue = self._overdue(now)
+        is_due = (overdue or not now.is_settled) and not now.pace.is_paused
+        if is_due and common.liveness.first_live(now.serving) == common.topology.node_id:
+            try:
+                if await self._register.read() is now:
+                    step = self._finish if now.move else self._begin
+                    await self._register.advance(overdue or await step(now))
+            except AmberioError as error:
+                waits_for = str(error)
+        self._progress.waits_for = waits_for
+
+    def _overdue(self, now: Membership) -> Membership | None:
+        """The membership with a node declared dead that has been down for too long, if others can take its place."""
+        now_s = self._common.clock.monotonic_s()
+        down = [node for node in now.serving if self._common.liveness.status(node).status == "down"]
+        if 2 * len(down) >= len(now.serving):
+            self._down_since_s.clear()  # the fault may be the network's, and the last node to reconnect is not dead
+        self._down_since_s = {node: self._down_since_s.get(node, now_s) for node in down}
+        if not now.pace.dead_after_s or len(set(now.nodes("active")).difference(down)) < now.factor:
+            return None
+        for member in now.members:
+            if now_s - self._down_since_s.get(member.node, now_s) >= now.pace.dead_after_s:
+                with suppress(AmberioError):  # some slots need its vote
+                    return wanting(now, [replace(member, state="dead")], now.factor, now.write_quorum)
+        return None
+
+    async def _begin(self, now: Membership) -> Membership:
+        now_s = self._common.clock.monotonic_s()
+        absent = [node for node, since_s in self._down_since_s.items() if now_s - since_s >= ABSENT_S]
+        if self._planned_for != (now.epoch, absent):  # once, as placing all slots takes a while
+            self._next, self._planned_for = advanced(now), (now.epoch, absent)
+            if not self._next.receiving.keys().isdisjoint(absent):
+                self._next = repairing(now, absent) or self._next
+        ready = await self._await_receivers(self._next, lambda progress: progress.swept == now.epoch, "are ready")
+        # these never return to an epoch in which tombstones are collected, and that takes all replicas
+        if not all(group.is_quorum(ready) for group in self._next.slots_of if group.sides):
+            raise NotReady(f"waiting for {', '.join(node for node in now.serving if node not in ready)}")
+        if self._next.is_settled:
+            await self.check_shards()
+        return self._next
+
+    async def _finish(self, now: Membership) -> Membership:
+        await self._await_receivers(now, lambda progress: progress.received == now.move, "have their slots")
+        await self._verify(now)
+        return finished(now)
+
+    async def _await_receivers(self, moving: Membership, holds: Callable[[Progress], bool], what: str) -> set[str]:
+        """The nodes for which this holds; raises NotReady unless all receivers are among them."""
+        answers = await self._calls.ask_all(moving.serving, GetProgress(), Progress)
+        ready = {node for node, progress in answers.items() if holds(progress)}
+        if late := sorted(moving.receiving.keys() - ready):
+            raise NotReady(f"waiting until the receivers {what}: {', '.join(late)}")
+        return ready
+
+    async def _verify(self, now: Membership) -> None:
+        """Raises NotReady unless the ledger has each object on all its receivers, and on a quorum of its target."""
+        self._progress.waits_for = "verifying the copies"
+        moving = {slot for slot, group in enumerate(now.groups) if group.sides}
+        after = self._verified[1] if self._verified[0] == now.move else ""
+        async for entries, began_after in self._ledger.pages(moving, after, mends=True):
+            self._verified = (now.move, began_after)
+            if self._epochs.current is not now:
+                raise NotReady("the membership has changed")
+            if short := [entry for entry in entries if not _is_safe(now, entry)]:
+                raise NotReady(f"{short[0].path!r} has no verified copy on {', '.join(short[0].missing)}")
+
+
+def _is_safe(now: Membership, entry: Entry) -> bool:
+    group = now.groups[entry.slot]
+    return group.target.is_quorum(entry.verified) and set(receivers(group)) <= set(entry.verified)

@@ -1,0 +1,153 @@
+"""Answers what this node holds, for receivers and for the ledger (`calls.py`)."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+from msgspec.structs import replace
+
+from impl.cluster import wire
+from impl.errors import AmberioError, BadBytes, InternalError, NotReady, RegisterLost
+from impl.model import BODY_SLOT, UPLOAD_PARTS_START, Register, attribute, replicated
+from impl.node.load import Load
+from impl.node.membership import calls
+from impl.node.membership.calls import Copies, Copy, Progress
+from impl.node.replica.replica import Replica
+from impl.node.startup.wiring import Common
+from impl.protocol.messages import Read, Reply, State
+from impl.protocol.tiering import may_evict
+from impl.storage import engines
+
+PAGE: Final = 64
+"""Rows that are read at a time. A client's read of a row that is not cached waits behind them."""
+HEADS_BYTES_MAX: Final = 2 * 1024 * 1024
+"""An answer takes no more heads once it has this much."""
+
+
+class Inventory:
+    """The answers of one node. `quiet` waits for the epoch to be durable, and for floors to rest."""
+
+    def __init__(
+        self, common: Common, replica: Replica, load: Load, progress: Progress, quiet: Callable[[], Awaitable[None]]
+    ) -> None:
+        self._replica = replica
+        self._load = load
+        self._common = common
+        self._store = common.store
+        self._parts = common.parts
+        self._progress = progress
+        self._quiet = quiet
+
+    async def answer(self, call: calls.Call) -> object:
+        """The answer that the call's class describes. Raises AmberioError."""
+        match call:
+            case calls.GetProgress():
+                return self._progress
+            case calls.GetUsage():
+                sizes = await self._parts.sizes(tuple(self._common.topology.slots))
+                return sum(sizes.values()) + await asyncio.to_thread(self._database_bytes)
+            case calls.GetLoad():
+                return self._load.share()
+            case calls.GetFloors(slots):
+                await self._fence(slots)
+                return self._store.floors(sorted(slots))
+            case calls.ListPaths(slots, after):
+                await self._fence(slots)
+                return await self._store.known_page(slots, after, PAGE)
+            case calls.ReadRows(read, rows):
+                return await self._report(read, rows)
+            case calls.ListParts(slots):
+                await self._fence(slots)
+                return [part for part in await self._parts.names(sorted(slots)) if self._parts.is_name(part[1])]
+            case calls.CheckRows(after, only):
+                return await (self._at(only) if only else self._page(after))
+            case calls.CheckPart(slot, digest):
+                return await self._is_good(slot, digest)
+
+    async def _report(self, read: str, rows: Sequence[tuple[str, bool]]) -> calls.States:
+        """As for as many reads (spec: Report), which the store fetches with one query."""
+        replies: dict[str, Reply] = {}
+        are_all_in = asyncio.Event()
+
+        def note(path: str, reply: Reply) -> None:
+            replies[path] = reply
+            if len(replies) == len(rows):
+                are_all_in.set()
+
+        for path, _ in rows:
+            self._replica.handle(Read(path, read, body=True), partial(note, path))
+        await are_all_in.wait()
+        states, size_bytes = {}, 0
+        for path, with_head in rows:
+            state = replies[path]
+            if not isinstance(state, State):
+                continue
+            if not with_head:
+                states[path] = replace(state, head=None)
+            elif size_bytes < HEADS_BYTES_MAX:
+                states[path] = state
+                size_bytes += len(wire.encode(state))
+        return states
+
+    async def _is_good(self, slot: int, digest: str) -> bool:
+        try:
+            return await self._parts.check(slot, digest) is not None
+        except (BadBytes, InternalError):  # rotten, or on a sector that cannot be read
+            return False
+
+    async def _fence(self, slots: frozenset[int]) -> None:
+        """After this, the disk has all that this node ever answers in earlier epochs (spec: Fence)."""
+        await self._quiet()
+        store = self._store
+        is_serving = all(store.health.values()) or all(map(store.is_serving, slots))
+        if not is_serving or not store.behind.isdisjoint(slots) or not self._common.marks.is_confirmed:
+            raise NotReady("a disk has failed, or has not caught up")
+
+    async def _page(self, after: str) -> Copies:
+        checked = await self._store.check_page(after, PAGE)
+        if not all(self._store.health.values()):
+            raise NotReady("a disk has failed, so the page would leave out objects")
+        copies = {row.path: self._copy(row.path, row.register) for row in checked.intact}
+        return Copies(copies, checked.next_after, tuple(row.path for row in checked.rotten))
+
+    async def _at(self, paths: Sequence[str]) -> Copies:
+        copies, rotten = {}, []
+        for path in paths:
+            with suppress(AmberioError):
+                try:
+                    copies[path] = self._copy(path, await self._store.read(path))
+                except RegisterLost:
+                    rotten.append(path)
+        return Copies(copies, rotten=tuple(rotten))
+
+    def _copy(self, path: str, register: Register) -> Copy:
+        head = register.head
+        if head is None or not (versions := head.versions):
+            return Copy(register.accepted, True, 0, ())
+        if path.startswith(UPLOAD_PARTS_START):
+            slot = attribute(head.attributes, BODY_SLOT)
+            return Copy(register.accepted, False, 0, (), uploaded=(int(slot), head.parts) if slot else None)
+        may_be_evicted = self._common.settings.archive.evict_above_bytes and may_evict(register)
+        needed = versions[:-1] if may_be_evicted else versions
+        stripes = (ref for ref in head.parts if may_be_evicted and ref.code is not None)  # shards are never evicted
+        is_archived = head.is_imported or (not head.deleted and register.archived >= head.generation)
+        is_archived &= not any(each.is_imported for each in head.older)  # the archive has no older version
+        inline_bytes = sum(each.size_bytes for each in versions if not each.parts and not each.is_imported)
+        return Copy(
+            register.accepted,
+            is_tombstone=False,
+            inline_bytes=inline_bytes,
+            parts=(*(ref for each in needed for ref in each.parts), *stripes),
+            evictable=tuple(replicated(head.parts)) if may_be_evicted else (),
+            archived=head.generation if is_archived else 0,
+            is_imported=any(each.is_imported for each in versions),
+        )
+
+    def _database_bytes(self) -> int:
+        common, size_bytes = self._common, 0
+        for place in common.settings.node(common.topology.node_id).disks:
+            with suppress(OSError):  # an estimate can do without a disk that fails
+                size_bytes += engines.size_bytes(common.settings.storage.engine, place.path, common.doors.disk)
+        return size_bytes

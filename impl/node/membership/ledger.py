@@ -1,0 +1,387 @@
+"""The durability ledger: how many losses each object survives, by the copies that were just read and verified.
+
+A copy counts if its node is a replica and not dead, its row has the right checksums and is no older than the newest
+one found, and each part of each version has its digest. A body may lack its parts where eviction is on, or if
+it is imported, provided that its copy in the archive was just read and verified. A node keeps a slot on one disk, so
+losses of disks and of nodes are the same number.
+
+Of a coded body, every shard is read instead. Such an object survives what both its head and its weakest stripe do.
+
+A pass that *mends* sends an object again if a replica that answers, and is to keep it, has no good copy, and
+rebuilds shards that are missing. It takes what no replica has from the archive, and ships what the archive lacks.
+
+A move needs only the replicas of its slots. A *full* pass also reads shards, the archive, and the parts of uploads.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import Final, Literal
+
+import msgspec
+from msgspec.structs import replace
+
+from impl.bodies.shard import code_of
+from impl.errors import AmberioError, BadBytes, NoQuorum
+from impl.model import PartRef, ReplicaSet, replicated, slot_of
+from impl.node.cache.tiering import Tiering
+from impl.node.erasure.holders import copies_in
+from impl.node.erasure.wiring import Striping
+from impl.node.membership.calls import Calls, CheckPart, CheckRows, Copies, Copy, outcomes
+from impl.node.membership.kinds import KINDS, Kind, Tallies, Tally, kind_of
+from impl.node.membership.throttle import Throttle
+from impl.node.node import Node
+from impl.node.startup.wiring import Common, Serving
+from impl.protocol import striping
+
+IN_FLIGHT_S: Final = 0.2
+"""How long a write may take to reach its last replica before that copy counts as missing."""
+EXAMPLES_MAX: Final = 20
+
+
+class Survives(msgspec.Struct, frozen=True):
+    """How many nodes or disks, and how many racks, may be lost with a copy left; -1 if there is no copy."""
+
+    nodes: int
+    racks: int
+
+
+class Shards(msgspec.Struct, frozen=True):
+    """The weakest stripe of an object: `verified` of its `width` shards are intact, `spare` more than its data has.
+
+    They are on the nodes `holders`. `survives` is the least of all its stripes.
+    """
+
+    code: str
+    width: int
+    verified: int
+    spare: int
+    holders: tuple[str, ...]
+    survives: Survives
+
+
+class InArchive(msgspec.Struct, frozen=True):
+    """The archive's copy of an object, and the `reason` unless it is verified. `is_needed`: no node has the body."""
+
+    state: Literal["verified", "damaged", "unchecked"]
+    reason: str = ""
+    is_needed: bool = False
+
+
+class Entry(msgspec.Struct, frozen=True):
+    """An object, and the replicas on which it is verified or missing. A slot that is moving has those of both sets."""
+
+    path: str
+    slot: int
+    verified: tuple[str, ...]
+    missing: tuple[str, ...]
+    shards: Shards | None = None
+    archive: InArchive | None = None
+
+    @property
+    def lacks_shards(self) -> bool:
+        return self.shards is not None and self.shards.verified < self.shards.width
+
+
+class Durability(msgspec.Struct):
+    """A pass over all objects, which is over if it has `ended_ms` or `trouble`.
+
+    `slots` has the weakest object of each slot that has any. `short` counts objects with fewer than `factor` copies,
+    without all their shards, or with a damaged copy in the archive; `lost` those of them without any copy that could
+    be read; `coded` those that have stripes. `kinds` has a tally for each kind of data that the pass covers.
+    """
+
+    began_ms: int = 0
+    ended_ms: int = 0
+    factor: int = 0
+    mends: bool = False
+    objects: int = 0
+    coded: int = 0
+    short: int = 0
+    lost: int = 0
+    kinds: Tallies = {}
+    slots: dict[int, Survives] = {}
+    examples: list[Entry] = []
+    trouble: str = ""
+
+
+Check = Callable[[Tallies], Awaitable[None]]
+"""Adds the tallies of data that is not in registers."""
+
+
+class Ledger:
+    """Verifies copies on all nodes. `latest` is this node's last pass."""
+
+    def __init__(
+        self,
+        common: Common,
+        serving: Serving,
+        calls: Calls,
+        throttle: Throttle,
+        stripes: Striping,
+        *,
+        node: Node,
+        tiering: Tiering | None,
+    ) -> None:
+        self._node = node
+        self._tiering = tiering
+        self._epochs = common.record.epochs
+        self._serving = serving
+        self._calls = calls
+        self._throttle = throttle
+        self._holders = stripes.holders
+        self._repair = stripes.repair
+        self._clock = common.clock
+        self.latest = Durability()
+
+    def survives(self, entry: Entry) -> Survives:
+        """The losses that an object survives."""
+        racks = {member.rack for member in self._epochs.current.members if member.node in entry.verified}
+        of_head = Survives(len(entry.verified) - 1, len(racks) - 1)
+        return of_head if entry.shards is None else _weakest((of_head, entry.shards.survives))
+
+    async def count(self, checks: Sequence[Check]) -> None:
+        """Fill `latest` with a pass over all registers, and then with these checks."""
+        found = self.latest
+        found.kinds = {kind: Tally() for kind in KINDS if kind not in ("log", "keys")}
+        if self._tiering is not None and not self._tiering.importer.progress.is_done:
+            found.kinds["archive"].add(is_unchecked=True, note="the objects that are not imported yet")
+        try:
+            slots = range(len(self._epochs.current.groups))
+            async for entries, _ in self.pages(slots, is_full=True, mends=found.mends):
+                for entry in entries:
+                    self._add(found, entry)
+            for check in checks:
+                await check(found.kinds)
+        except AmberioError as error:
+            found.trouble = str(error)
+        else:
+            found.ended_ms = self._clock.now_ms()
+
+    async def of_path(self, path: str) -> Entry | None:
+        """The entry of one object; None if there is no such object. Raises NoQuorum."""
+        # Single rows may come from memory, but a page is read from the disks, and its corrupt rows are dealt with.
+        await self._calls.ask_all(self._locate(path)[1].nodes, CheckRows(_just_before(path)), Copies)
+        answers = await self._ask(CheckRows(only=(path,)), [self._locate(path)[0]])
+        return next(iter(await self._entries([path], answers, is_full=True, mends=False)), None)
+
+    async def pages(
+        self, slots: Collection[int], after: str | None = "", *, is_full: bool = False, mends: bool
+    ) -> AsyncIterator[tuple[list[Entry], str]]:
+        """The entries of these slots in pages, each with the path after which it began. Raises NoQuorum."""
+        while after is not None:
+            async with self._throttle.batch():
+                answers = await self._ask(CheckRows(after), slots)
+            until = min((each.until for each in answers.values() if each.until is not None), default=None)
+            known = (path for each in answers.values() for path in (*each.copies, *each.rotten))
+            listed = {path for path in known if until is None or path <= until}
+            paths = sorted(path for path in listed if self._locate(path)[0] in slots)
+            yield await self._entries(paths, answers, is_full=is_full, mends=mends), after
+            after = until
+
+    def _locate(self, path: str) -> tuple[int, ReplicaSet]:
+        groups = self._epochs.current.groups
+        slot = slot_of(path, len(groups))
+        return slot, groups[slot]
+
+    async def _ask(self, call: CheckRows, slots: Collection[int]) -> dict[str, Copies]:
+        membership = self._epochs.current
+        answers = await self._calls.ask_all(membership.serving, call, Copies)
+        unknown = (slot for group, of in membership.slots_of.items() if not group.is_quorum(answers) for slot in of)
+        if any(slot in slots for slot in unknown):
+            silent = ", ".join(node for node in membership.present if node not in answers)
+            raise NoQuorum(f"without {silent}, it is unknown which objects there are")
+        return answers
+
+    async def _entries(
+        self, paths: list[str], answers: Mapping[str, Copies], *, is_full: bool, mends: bool
+    ) -> list[Entry]:
+        found = {path: self._copies(path, answers) for path in paths}
+        newest = {path: max(of.values(), key=lambda copy: copy.accepted) for path, of in found.items() if of}
+        entries = {
+            path: await self._entry(path, copy, found[path]) for path, copy in newest.items() if not copy.is_tombstone
+        }
+        late = [path for path, entry in entries.items() if answers.keys() & entry.missing]
+        entries |= await self._again(late, newest, answers)
+        if mends:
+            mended = [path for path in late if await self._mend(entries[path], answers)]
+            entries |= await self._again(mended, newest, answers)
+        for path, entry in entries.items() if is_full else ():
+            entries[path] = await self._completed(entry, newest[path], found[path], mends)
+        return [*entries.values(), *self._lost([path for path in paths if not found[path]], answers)]
+
+    async def _completed(self, entry: Entry, newest: Copy, copies: Mapping[str, Copy], mends: bool) -> Entry:
+        """An entry with what is stored outside the replicas of its slot."""
+        slot, parts = newest.uploaded or (entry.slot, newest.parts)
+        if newest.uploaded and replicated(parts):
+            body = await self._uploaded(entry.path, slot, replicated(parts), mends)
+            entry = min(entry, body, key=lambda each: len(each.verified))
+        archived = max(copy.archived for copy in copies.values() if copy.accepted == newest.accepted)
+        if archived or newest.is_imported:
+            entry = await self._with_archive(entry, archived, mends)
+        if stripes := [ref for ref in dict.fromkeys(parts) if ref.code is not None]:
+            entry = replace(entry, shards=await self._shards(slot, stripes, mends))
+            if mends and archived and self.survives(entry).nodes < 0:
+                await self._spread(entry.path, lambda ref: ref.code is not None)
+                entry = replace(entry, shards=await self._shards(slot, stripes, mends))
+        return entry
+
+    async def _uploaded(self, path: str, slot: int, parts: Sequence[PartRef], mends: bool) -> Entry:
+        group = self._epochs.current.groups[slot]
+        if (verified := await self._holding(group.nodes, slot, parts)) != group.nodes:
+            for ref in parts if mends else ():
+                with suppress(AmberioError):  # the next look at its copies tells
+                    await self._serving.uploads.spread_again(slot, group, ref, None)
+            await self._clock.sleep(IN_FLIGHT_S)
+            verified = await self._holding(group.nodes, slot, parts)
+        return Entry(path, slot, verified, tuple(node for node in group.nodes if node not in verified))
+
+    async def _with_archive(self, entry: Entry, generation: int, mends: bool) -> Entry:
+        """Unless the archive's copy is verified, only the replicas count that have the whole body themselves."""
+        archive = await self._in_archive(entry.path, generation)
+        # the rows again: the path may have been written, or its parts evicted, since they were read
+        answers = await self._calls.ask_all(entry.verified, CheckRows(only=(entry.path,)), Copies)
+        copies = self._copies(entry.path, answers)
+        whole: tuple[str, ...] = ()
+        for node in (node for node, copy in copies.items() if not copy.is_imported):
+            whole += await self._holding([node], entry.slot, copies[node].evictable)
+        if mends and whole and archive is not None and archive.state == "damaged":
+            with suppress(AmberioError):  # it is reported as it was
+                archive = await self._in_archive(entry.path, await self._node.rearchive(entry.path))
+        if archive is not None:
+            entry = replace(entry, archive=replace(archive, is_needed=not whole))
+            if archive.state == "verified":
+                return entry
+        lacking = tuple(node for node in entry.verified if node not in whole)
+        return replace(entry, verified=whole, missing=entry.missing + lacking)
+
+    async def _in_archive(self, path: str, generation: int) -> InArchive | None:
+        """None if there is no archive, or the path has been changed meanwhile."""
+        try:
+            if self._tiering is None or not await self._tiering.verify(path, generation):
+                return None
+        except AmberioError as error:
+            return InArchive("damaged" if isinstance(error, BadBytes) else "unchecked", str(error))
+        return InArchive("verified")
+
+    async def _holding(self, nodes: Sequence[str], slot: int, parts: Sequence[PartRef]) -> tuple[str, ...]:
+        is_whole, _ = await outcomes({node: self._has_parts(node, slot, parts) for node in nodes})
+        await self._throttle.spend(sum(ref.size_bytes for ref in parts))
+        return tuple(node for node in nodes if is_whole.get(node))
+
+    def _lost(self, without_copies: list[str], answers: Mapping[str, Copies]) -> Iterator[Entry]:
+        """A row that has rotted may have been an object, unless an intact one says otherwise."""
+        for path in without_copies:
+            slot, group = self._locate(path)
+            if any(path in answers[node].rotten for node in group.nodes if node in answers):
+                yield Entry(path, slot, (), group.nodes)
+
+    async def _again(self, paths: list[str], newest: Mapping[str, Copy], nodes: Collection[str]) -> dict[str, Entry]:
+        if not paths:
+            return {}
+        await self._clock.sleep(IN_FLIGHT_S)
+        answers = await self._calls.ask_all(nodes, CheckRows(only=tuple(paths)), Copies)
+        return {path: await self._entry(path, newest[path], self._copies(path, answers)) for path in paths}
+
+    async def _mend(self, entry: Entry, answering: Collection[str]) -> bool:
+        """A write may have missed a replica, or a part has rotted. True if it was worth a try."""
+        group = self._locate(entry.path)[1]
+        if not any(node in answering and node in entry.missing for node in group.target.nodes):
+            return False
+        await self._spread(entry.path, lambda ref: ref.code is None)
+        return True
+
+    async def _spread(self, path: str, is_wanted: Callable[[PartRef], bool]) -> None:
+        """Send a path's head to all its replicas, and store these of its parts again."""
+        head = None
+        with suppress(AmberioError):  # the next look at its copies tells
+            head = (await self._serving.reader.chosen_again(path)).head
+        if head is None:
+            return
+        source = None if self._tiering is None else self._tiering.source(path, head)
+        for ref in (ref for version in head.versions for ref in version.parts if is_wanted(ref)):
+            with suppress(AmberioError):  # a part that is lost must not keep the others from being mended
+                await self._serving.uploads.spread_again(*self._locate(path), ref, source)
+                await self._throttle.spend(ref.size_bytes)
+
+    async def _shards(self, slot: int, stripes: Sequence[PartRef], mends: bool) -> Shards:
+        racks = {member.node: member.rack for member in self._epochs.current.members}
+        domains: tuple[Callable[[str], str], ...] = (str, racks.__getitem__)
+        found = []
+        for stripe in stripes:
+            code = code_of(stripe)
+            copies = await self._verified(slot, stripe)
+            if mends and len({index for _, index in copies}) < code.width:
+                await self._repair(slot, stripe)
+                copies = await self._verified(slot, stripe)
+            verified = len({index for _, index in copies})
+            # in a thread, as wide codes with local groups take long
+            losses = [await asyncio.to_thread(striping.survives, code, copies, of) for of in domains]
+            holders = tuple(sorted({node for node, _ in copies}))
+            found.append(Shards(str(code), code.width, verified, verified - code.k, holders, Survives(*losses)))
+        weakest = min(found, key=lambda each: each.verified - each.width)
+        return replace(weakest, survives=_weakest([each.survives for each in found]))
+
+    async def _verified(self, slot: int, stripe: PartRef) -> Collection[striping.Copy]:
+        async with self._throttle.batch():
+            copies = copies_in(await self._holders.survey(slot, stripe, verifies=True))
+        await self._throttle.spend(stripe.size_bytes)
+        return copies
+
+    def _copies(self, path: str, answers: Mapping[str, Copies]) -> dict[str, Copy]:
+        replicas = self._locate(path)[1].nodes
+        return {node: of.copies[path] for node, of in answers.items() if node in replicas and path in of.copies}
+
+    async def _entry(self, path: str, newest: Copy, copies: Mapping[str, Copy]) -> Entry:
+        slot, group = self._locate(path)
+        current = {node: copy for node, copy in copies.items() if copy.accepted >= newest.accepted}
+        checks = {node: self._has_parts(node, slot, copy.parts) for node, copy in current.items() if copy.parts}
+        is_whole: Mapping[str, bool] = {}
+        if checks:
+            async with self._throttle.batch():
+                is_whole, _ = await outcomes(checks)
+        await self._throttle.spend(newest.inline_bytes + sum(ref.size_bytes for ref in replicated(newest.parts)))
+        verified = tuple(node for node, copy in current.items() if not copy.parts or is_whole.get(node))
+        return Entry(path, slot, verified, tuple(node for node in group.nodes if node not in verified))
+
+    async def _has_parts(self, node: str, slot: int, parts: Sequence[PartRef]) -> bool:
+        for ref in replicated(parts):
+            if not await self._calls.ask(node, CheckPart(slot, ref.digest), bool):
+                return False
+        return True
+
+    def _add(self, found: Durability, entry: Entry) -> None:
+        survives = self.survives(entry)
+        found.slots[entry.slot] = _weakest((found.slots.get(entry.slot, survives), survives))
+        found.objects += 1
+        found.coded += entry.shards is not None
+        if tally(found.kinds, entry, lacks_replicas=len(entry.verified) < found.factor):
+            found.short += 1
+            found.lost += survives.nodes < 0 and (entry.archive is None or entry.archive.state == "damaged")
+            found.examples = sorted([*found.examples, entry], key=lambda each: self.survives(each).nodes)[:EXAMPLES_MAX]
+
+
+def tally(kinds: Tallies, entry: Entry, *, lacks_replicas: bool) -> bool:
+    """Count an entry under each of its kinds; returns whether it is damaged."""
+    archive = entry.archive
+    is_unknown = archive is not None and archive.state == "unchecked" and archive.is_needed
+    damage: dict[Kind, bool] = {kind_of(entry.path): lacks_replicas and not is_unknown}
+    if entry.shards is not None:
+        damage["shards"] = entry.lacks_shards
+    for kind, is_damaged in damage.items():
+        kinds.setdefault(kind, Tally()).add(is_damaged=is_damaged, is_unchecked=is_unknown)
+    if archive is not None:
+        damage["archive"], is_unchecked = archive.state == "damaged", archive.state == "unchecked"
+        note = f"{entry.path}: {archive.reason}" if is_unchecked else ""
+        kinds.setdefault("archive", Tally()).add(is_damaged=damage["archive"], is_unchecked=is_unchecked, note=note)
+    return any(damage.values())
+
+
+def _just_before(path: str) -> str:
+    """A text that sorts before a path, with hardly room for another one between them."""
+    last = ord(path[-1]) if path else 0
+    return path[:-1] if last in (0, 0xE000) else f"{path[:-1]}{chr(last - 1)}\U0010ffff"  # no surrogate
+
+
+def _weakest(losses: Collection[Survives]) -> Survives:
+    return Survives(min(each.nodes for each in losses), min(each.racks for each in losses))

@@ -1,0 +1,89 @@
+"""What each node does for a change of membership: it records the epoch, copies what it gains, and drops what it lost.
+
+A node begins a move with nothing of the slots that it gains. An old row would bring back what was deleted and forgotten
+while the slot was elsewhere. Spec: Drop, and the guard of Begin, in spec/tla/Membership.tla.
+"""
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from impl.errors import AmberioError, NotReady
+from impl.model import VIRGIN, Register
+from impl.node.membership.calls import Progress, outcomes
+from impl.node.membership.register import MembershipRegister
+from impl.node.membership.transfer import Transfer
+from impl.node.startup.wiring import Common
+from impl.protocol.acceptor import Step
+from impl.protocol.membership import on_drop
+
+PAGE: Final = 256
+REST_S: Final = 0.01
+
+
+class Mover:
+    """Follows the membership with one node's data. `new_transfer` makes its share of the current move."""
+
+    def __init__(
+        self, common: Common, register: MembershipRegister, new_transfer: Callable[[], Transfer], progress: Progress
+    ) -> None:
+        self._common = common
+        self._topology = common.topology
+        self._store = common.store
+        self._register = register
+        self._new_transfer = new_transfer
+        self._progress = progress
+        self._transfer: Transfer | None = None
+
+    async def look(self) -> None:
+        """Do what the current epoch asks of this node. What keeps it from that is in its progress."""
+        try:
+            await self._follow()
+        except AmberioError as error:
+            self._progress.trouble = str(error)
+        else:
+            self._progress.trouble = ""
+
+    async def _follow(self) -> None:
+        membership, progress = self._common.record.epochs.current, self._progress
+        if not self._topology.is_serving:
+            return  # a node that is out keeps its data: it may be the operator's last resort
+        if not membership.move and progress.swept != membership.epoch:
+            await self._sweep(membership.epoch)
+        elif membership.move > progress.received and not membership.pace.is_paused:
+            if self._transfer is None or self._transfer.move != membership.move:
+                self._transfer = self._new_transfer()
+                progress.paths = progress.size_bytes = 0
+            await self._transfer.run()
+            progress.received = membership.move
+
+    async def _sweep(self, epoch: int) -> None:
+        """Drop the rows of all slots that this node does not hold. The garbage collector then deletes their parts."""
+        # before a restart, this node may have voted in a later epoch than the one that it recorded
+        await self._register.read()
+        await self._common.record.keep()
+        await self._store.await_steps()
+        foreign = frozenset(range(len(self._topology.groups))).difference(self._topology.slots)
+        after = "" if foreign else None
+        while after is not None and self._topology.epoch == epoch:
+            paths, after = await self._store.known_page(foreign, after, PAGE)
+            _, failures = await outcomes({path: self._drop(path, epoch) for path in paths})
+            if failures:
+                raise NotReady(f"rows of slots that have moved away cannot be dropped: {failures[0]}")
+            await self._common.clock.sleep(REST_S)
+        if self._topology.epoch == epoch:
+            self._progress.swept = epoch
+
+    async def _drop(self, path: str, epoch: int) -> None:
+        decide = partial(self._decide, path, epoch)
+        await self._store.apply(path, self._topology.locate(path)[0], decide, lambda _: decide(VIRGIN))
+
+    def _decide(self, path: str, epoch: int, register: Register) -> Step:
+        return on_drop(register, path) if self._topology.epoch == epoch else Step(register, False, None)
+
+    async def drop_lost(self, path: str) -> None:
+        """Drop a rotten row of a slot that this node does not hold. Raises AmberioError."""
+        epoch = self._topology.epoch
+        await self._register.read()
+        await self._common.record.keep()
+        await self._drop(path, epoch)

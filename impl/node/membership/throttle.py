@@ -1,0 +1,66 @@
+"""Keeps copying and verifying below the rate that operators have set, and to the time that clients leave.
+
+Work comes in short batches, one at a time. After each, the worker rests: not at all in an idle cluster, and for longer
+the busier the busiest node is with requests. It never stops, as missing copies are a risk, too.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from typing import Final
+
+from impl.cluster.epochs import Epochs
+from impl.environment import Clock
+
+BURST_S: Final = 0.05
+LOOK_S: Final = 0.5
+SHARE_MIN: Final = 0.15
+"""The share of the time that a worker takes even from clients that leave none."""
+REST_S_MAX: Final = 0.5
+"""A batch that took long has waited for a node or a slow disk, and used little."""
+
+
+class Throttle:
+    """One budget for all that a node moves. A new rate applies at once. `ask_load` finds the highest `Load.share`."""
+
+    def __init__(self, epochs: Epochs, clock: Clock, ask_load: Callable[[], Awaitable[float]]) -> None:
+        self._epochs = epochs
+        self._clock = clock
+        self._ask_load = ask_load
+        self._owed_bytes = 0.0
+        self._paid_s = clock.monotonic_s()
+        self._load = 0.0
+        self._ask_at_s = self._paid_s
+        self._asking: asyncio.Task[None] | None = None
+
+    async def spend(self, size_bytes: int) -> None:
+        """Account for bytes that were moved, and wait until the rate allows more."""
+        self._owed_bytes += size_bytes
+        while (wait_s := self._owed_s()) > BURST_S:
+            await self._clock.sleep(min(wait_s, LOOK_S))
+
+    @asynccontextmanager
+    async def batch(self) -> AsyncIterator[None]:
+        """A context for one batch, which ends with the rest that clients are due. Call `spend` outside of it."""
+        began_s = self._clock.monotonic_s()
+        if began_s >= self._ask_at_s and (self._asking is None or self._asking.done()):
+            self._ask_at_s = began_s + LOOK_S
+            self._asking = asyncio.get_running_loop().create_task(self._ask())  # a slow node must not hold up the work
+        yield
+        if self._load:
+            share = max(SHARE_MIN, 1 - self._load)
+            await self._clock.sleep(min(REST_S_MAX, (self._clock.monotonic_s() - began_s) * (1 / share - 1)))
+
+    def close(self) -> None:
+        """Stop asking for the load."""
+        if self._asking is not None:
+            self._asking.cancel()
+
+    async def _ask(self) -> None:
+        self._load = await self._ask_load()
+
+    def _owed_s(self) -> float:
+        now_s, bytes_per_s = self._clock.monotonic_s(), self._epochs.current.pace.bytes_per_s
+        self._owed_bytes = max(0.0, self._owed_bytes - (now_s - self._paid_s) * bytes_per_s)
+        self._paid_s = now_s
+        return self._owed_bytes / bytes_per_s

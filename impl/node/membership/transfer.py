@@ -1,0 +1,195 @@
+"""A receiver copies the slots that move to it. Spec: Fence, Copy and HasReceived of spec/tla/Membership.tla.
+
+It asks a quorum of each slot's source, whose nodes answer only once they are in the move's epoch for good. So whatever
+was or will be decided in an earlier epoch is on one of their disks. From them it takes
+
+1. the floors, so that what was forgotten stays so, and generations go on;
+2. all parts, named by a head or not: an upload may be in progress;
+3. each path: in batches, if a quorum agrees on its head (`copier.py`), and otherwise by a full round of its register.
+
+Nothing of this is recorded. After an error it goes on where it was; after a restart it begins again, and keeps parts.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from typing import Final
+
+from impl.errors import NeverWritten, NotReady, PeerError
+from impl.model import VIRGIN, Register
+from impl.node.coordinator.coordinator import Coordinator
+from impl.node.membership.calls import (
+    Calls,
+    CheckPart,
+    Floors,
+    GetFloors,
+    ListParts,
+    ListPaths,
+    Paths,
+    Progress,
+    outcomes,
+)
+from impl.node.membership.copier import Copier
+from impl.node.membership.throttle import Throttle
+from impl.node.startup.wiring import Common
+from impl.protocol import events
+from impl.protocol.membership import receivers
+from impl.protocol.read_leases import GRANT_MS
+from impl.storage.floors import raised_floor
+
+PATHS_AT_ONCE_MAX: Final = 32
+"""A larger batch would be a little cheaper, but clients wait while a node handles it (ci/bench/replacing.py)."""
+FAILED_MAX: Final = 10_000
+"""How many paths that cannot be copied are passed over, and tried again at the end."""
+SLOTS_AT_ONCE: Final = 16
+PATH_BYTES_MIN: Final = 4 * 1024
+"""What a path counts against the rate at least: a page of the database."""
+
+
+class Transfer:
+    """This node's share of the current move."""
+
+    def __init__(
+        self,
+        common: Common,
+        coordinator: Coordinator,
+        copier: Copier,
+        calls: Calls,
+        throttle: Throttle,
+        progress: Progress,
+    ) -> None:
+        self._common = common
+        self._node_id = common.topology.node_id
+        self._coordinator = coordinator
+        self._copier = copier
+        self._calls = calls
+        self._throttle = throttle
+        self._progress = progress
+        membership = common.record.epochs.current
+        self.move = membership.move
+        self._sources = {
+            slot: group.source for slot, group in enumerate(membership.groups) if self._node_id in receivers(group)
+        }
+        self._source_sets = frozenset(self._sources.values())
+        self._slots_of: dict[str, frozenset[int]] = {}
+        self._fenced_s = 0.0
+        self._without_parts = list(self._sources)
+        self._after: str | None = ""
+        self._copied: set[str] = set()
+        self._failed: set[str] = set()
+
+    async def run(self) -> None:
+        """Copy what is left. Raises AmberioError, also if the move is paused or over."""
+        if not self._sources:
+            return
+        await self._take_floors()
+        while self._without_parts:
+            await self._take_parts(self._without_parts[:SLOTS_AT_ONCE])
+            del self._without_parts[:SLOTS_AT_ONCE]
+        while self._after is not None:
+            self._after = await self._take_paths(self._after)
+            self._copied.clear()
+        await self._take_failed()
+        # a read lease of a path without a row was recalled by no round, and the target knows nothing of it
+        clock = self._common.clock
+        await clock.sleep(max(0.0, self._fenced_s + GRANT_MS / 1000 - clock.monotonic_s()))
+        self._check_wanted()
+        total_slots = len(self._common.topology.groups)
+        self._common.tracer.emit(events.Receive(move=self.move, slots=tuple(self._sources), total_slots=total_slots))
+
+    def _check_wanted(self) -> None:
+        membership = self._common.record.epochs.current
+        if membership.move != self.move or membership.pace.is_paused:
+            raise NotReady("the move is paused, or was abandoned")
+
+    def _check_quorums(self, answered: Collection[str], failures: list[str]) -> None:
+        if self._node_id not in answered or not all(each.is_quorum(answered) for each in self._source_sets):
+            raise NotReady(f"too few nodes say what they hold: {'; '.join(failures)}")
+
+    async def _take_floors(self) -> None:
+        """Also finds out whom to ask. That includes this node, whose rows from before now lack the floors."""
+        slots_of = {
+            node: frozenset(slot for slot, source in self._sources.items() if node in (self._node_id, *source.nodes))
+            for node in self._common.topology.nodes
+        }
+        asked = {node: self._calls.ask(node, GetFloors(slots), Floors) for node, slots in slots_of.items() if slots}
+        answers, failures = await outcomes(asked)
+        self._check_quorums(answers, failures)
+        floors: dict[int, Register] = {}
+        for slot, floor in (each for answer in answers.values() for each in answer):
+            floors[slot] = raised_floor(floors.get(slot, VIRGIN), floor)
+        await self._common.store.raise_floors(floors)
+        self._slots_of = {node: slots_of[node] for node in answers}
+        self._fenced_s = self._common.clock.monotonic_s()
+
+    async def _take_parts(self, slots: Collection[int]) -> None:
+        here: set[tuple[int, str]] = set()
+        for node, held in self._slots_of.items():
+            wanted = held.intersection(slots)
+            if wanted and node != self._node_id:
+                for part in await self._calls.ask(node, ListParts(wanted), list[tuple[int, str]]):
+                    if part not in here:
+                        with suppress(NeverWritten):  # collected or evicted since, or unreadable there
+                            await self._take_part(node, *part)
+                            here.add(part)
+
+    async def _take_part(self, node: str, slot: int, digest: str) -> None:
+        self._check_wanted()
+        parts = self._common.parts
+        if await parts.missing(slot, [digest]):
+            async with self._throttle.batch():
+                chunks = await self._get_part(node, slot, digest)
+                await parts.put(slot, digest, chunks)
+            self._progress.size_bytes += sum(map(len, chunks))
+            await self._throttle.spend(sum(map(len, chunks)))
+
+    async def _get_part(self, node: str, slot: int, digest: str) -> list[bytes]:
+        """Raises NeverWritten if the node has no good copy. No head that needs the part is accepted without it."""
+        try:
+            return await self._common.peers.get_part(node, slot, digest, self._common.timing.part_s)
+        except PeerError as error:
+            if await self._calls.ask(node, CheckPart(slot, digest), bool):
+                raise
+            raise NeverWritten(str(error)) from error
+
+    async def _take_paths(self, after: str) -> str | None:
+        """Copy the next paths, as far as all pages go; returns where that is, None at the end."""
+        async with self._throttle.batch():
+            pages, failures = await outcomes(
+                {node: self._calls.ask(node, ListPaths(slots, after), Paths) for node, slots in self._slots_of.items()}
+            )
+        self._check_quorums(pages, failures)
+        until = min((end for _, end in pages.values() if end is not None), default=None)
+        listed = {path for paths, _ in pages.values() for path in paths if until is None or path <= until}
+        paths, fenced = sorted(listed - self._copied), {node: self._slots_of[node] for node in pages}
+        failures = []
+        for first in range(0, len(paths), PATHS_AT_ONCE_MAX):
+            failures += await self._take_batch(paths[first : first + PATHS_AT_ONCE_MAX], fenced)
+        if len(self._failed) + len(failures) > FAILED_MAX:
+            raise NotReady(f"more than {FAILED_MAX} paths are not copied, such as {failures[0]}")
+        self._failed |= listed - self._copied
+        return until
+
+    async def _take_failed(self) -> None:
+        """Try again what was passed over, so that an object that is lost keeps no other from being copied."""
+        paths, failures = sorted(self._failed), []
+        for first in range(0, len(paths), PATHS_AT_ONCE_MAX):
+            failures += await self._take_batch(paths[first : first + PATHS_AT_ONCE_MAX], self._slots_of)
+            self._failed -= self._copied
+        if failures:
+            raise NotReady(f"{len(failures)} paths are not copied, such as {failures[0]}")
+
+    async def _take_batch(self, paths: Sequence[str], fenced: Mapping[str, Collection[int]]) -> list[str]:
+        """Returns a line for each path that is not copied."""
+        self._check_wanted()
+        async with self._throttle.batch():
+            heads = await self._copier.copy(paths, fenced)
+            self._check_wanted()
+            rounds = {path: self._coordinator.receive(path) for path in paths if path not in heads}
+            chosen, failures = await outcomes(rounds)
+        heads |= chosen
+        sizes = [sum(len(version.body or b"") for version in head.versions) if head else 0 for head in heads.values()]
+        self._copied.update(heads)
+        self._progress.paths += len(heads)
+        self._progress.size_bytes += sum(sizes)
+        await self._throttle.spend(sum(max(size_bytes, PATH_BYTES_MIN) for size_bytes in sizes))
+        return failures

@@ -1,1 +1,0 @@
-"""Changes of membership: how nodes follow epochs, copy and drop slots, and count copies (docs/membership.md)."""

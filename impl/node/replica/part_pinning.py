@@ -1,0 +1,234 @@
+"""A replica accepts a head only once it has every part that the head refers to. All handling of parts relies on this.
+
+So the parts of a chosen head are on a write quorum, the replicas that accepted it, no matter who stored them there and
+when. And a node can tell from its own registers alone which of its parts are garbage (upkeep/garbage_collector.py). The
+consequences:
+
+- *A request to accept arrives late*, even days after its parts were stored, and they have been collected since. The
+  replica fetches them from another replica first, and refuses the request if none has them. Nothing is chosen that
+  cannot be read, and what was chosen before stays.
+- *Parts are collected while a head that refers to them is being written*: a hold on the parts begins before the replica
+  looks for them, and ends when the head is durable. A part that is held, or was since it was seen unused, is not
+  collected.
+- *A crash at any point*: holds, and the record of what was seen unused, are in memory only; both start afresh.
+- *A part is referred to, but no longer exists anywhere* (bit rot, a lost disk): parts of the replica's own current head
+  are not required again, so the path can still be overwritten and deleted. Repair is left to the scrubber. A replica
+  that lost its disk takes the head over without the part: otherwise one lost body would keep it out for ever.
+- *A part was evicted*: it is only in the archive, which keeps one body for each path. Only a head that keeps this body
+  as it is can do without the part. For any other, such as that of a new version, the part is brought back first.
+
+Of a part that is a stripe, the replica need not have any shard. It finds enough of them on their holders instead
+(impl/node/erasure/names.py).
+
+The registers of an upload's parts (/p/...) refer to parts in the slot of the object, perhaps on other nodes. They are
+accepted without this check, and the garbage collector asks for them.
+
+Every step that takes a head passes through `held`, so read leases are recalled there, too (grants.py).
+"""
+
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from typing import Final
+
+import structlog
+
+from impl.environment import Clock
+from impl.errors import (
+    AmberioError,
+    ArchiveCorrupted,
+    BadBytes,
+    DiskFull,
+    NotInArchive,
+    NotReady,
+    RegisterLost,
+)
+from impl.model import NULL_VERSION, UPLOAD_PARTS_START, VIRGIN, Head, PartRef, Register, replicated
+from impl.node.coordinator.uploads import Source, Uploads
+from impl.node.erasure.names import Names
+from impl.node.topology import Locate
+from impl.protocol.read_leases import LEASED
+from impl.protocol.striping import stripes_of
+from impl.storage.interface import Registers
+from impl.storage.parts import PartStore
+
+LOOK_AGAIN_S: Final = 0.05
+LOOKS: Final = 8
+"""How often, and at which interval, a replica checks for parts that are on their way to it before it asks for them."""
+
+
+log = structlog.get_logger(__name__)
+
+
+def names_parts(path: str, head: Head | None) -> bool:
+    """Does a head refer to parts that its own replicas must have?"""
+    if head is None or path.startswith(UPLOAD_PARTS_START):
+        return False
+    return bool(head.parts) or any(version.parts for version in head.older)
+
+
+class Naming:
+    """Ensures that parts are here before heads that refer to them."""
+
+    def __init__(
+        self,
+        store: Registers,
+        parts: PartStore,
+        uploads: Uploads,
+        locate: Locate,
+        clock: Clock,
+    ) -> None:
+        self._store = store
+        self._parts = parts
+        self._uploads = uploads
+        self._locate = locate
+        self._clock = clock
+        self.recalled: Callable[[str], AbstractAsyncContextManager[None]] = lambda path: nullcontext()
+        self.stripes: Names
+        self.on_accepted: Callable[[str, Head], None] = lambda path, head: None
+        self.epoch: Callable[[], int] = lambda: 0
+        self.source: Callable[[str, Head], Source | None] = lambda path, head: None
+
+    def held(
+        self, path: str, head: Head | None, looks: int = 0, *, may_be_lost: bool = False
+    ) -> AbstractAsyncContextManager[None]:
+        """A context in which a head may be accepted: every part of it is here and stays, and nobody holds a lease.
+
+        A missing part may be on its way, so it is looked for `looks` more times before another replica is asked. With
+        `may_be_lost`, a part that exists nowhere any more is not required. Raises NotReady if a part cannot be fetched,
+        DiskFull, InternalError if the disk fails.
+        """
+        parts: AbstractAsyncContextManager[None] = nullcontext()
+        if head is not None and names_parts(path, head):
+            parts = self._with_parts(path, head, looks, may_be_lost)
+            if stripes := stripes_of(head):
+                parts = self._with_stripes(path, head, stripes, parts, may_be_lost)
+        waits = self._without_leases(path, parts) if path.startswith(LEASED) else parts
+        return waits if isinstance(waits, nullcontext) else self._in_one_epoch(waits)
+
+    @asynccontextmanager
+    async def _in_one_epoch(self, waits: AbstractAsyncContextManager[None]) -> AsyncIterator[None]:
+        """While a head waits, its slot may move away."""
+        epoch = self.epoch()
+        async with waits:
+            if epoch != self.epoch():
+                raise NotReady("the membership has changed meanwhile")
+            yield
+
+    @asynccontextmanager
+    async def _without_leases(self, path: str, parts: AbstractAsyncContextManager[None]) -> AsyncIterator[None]:
+        async with parts, self.recalled(path):
+            yield
+
+    @asynccontextmanager
+    async def _with_parts(self, path: str, head: Head, looks: int, may_be_lost: bool) -> AsyncIterator[None]:
+        named = {ref.digest: ref for version in head.versions for ref in replicated(version.parts)}
+        slot, _ = self._locate(path)
+        self._parts.hold(slot, named)
+        try:
+            own = await self._own(path)  # only now, as a part that is not held may be evicted at any time
+            relied_on = _relied_on(own, head)
+            needed = [ref for digest, ref in named.items() if digest not in relied_on]
+            if needed:
+                missing = await self._still_missing(slot, needed, looks)
+                await self._have(path, slot, missing, self._source(path, head, own.head), may_be_lost)
+            if doubted := _doubted(own, head):
+                missing = await self._missing(slot, doubted)
+                await self._have(path, slot, missing, self._source(path, head, own.head), may_be_lost=True)
+            yield
+            self.on_accepted(path, head)
+        finally:
+            self._parts.release(slot, named)
+
+    @asynccontextmanager
+    async def _with_stripes(
+        self, path: str, head: Head, stripes: list[PartRef], parts: AbstractAsyncContextManager[None], may_be_lost: bool
+    ) -> AsyncIterator[None]:
+        with self.stripes.pinned(self._locate(path)[0], stripes) as asks:
+            own = (await self._own(path)).head
+            named = set(stripes_of(own))
+            new = [ask for ask in asks if ask.stripe not in named]
+            if new:
+                await self.stripes.admit(new, self._source(path, head, own), may_be_lost=may_be_lost)
+            async with parts:
+                for ask in () if may_be_lost else new:
+                    self.stripes.name(ask)
+                yield
+
+    async def _own(self, path: str) -> Register:
+        """This replica's register; an empty one if it is lost."""
+        try:
+            return await self._store.read(path)
+        except RegisterLost:
+            return VIRGIN
+
+    def _source(self, path: str, head: Head, own: Head | None) -> Source | None:
+        """The archive, which may have the body of `head` by now, or still that of `own`."""
+        sources = [source for each in (head, own) if each is not None and (source := self.source(path, each))]
+        if len(sources) < 2:
+            return next(iter(sources), None)
+        of_head, of_own = sources
+
+        async def either(ref: PartRef) -> bytes:
+            try:
+                return await of_head(ref)
+            except (NotInArchive, ArchiveCorrupted):
+                return await of_own(ref)
+
+        return either
+
+    async def _still_missing(self, slot: int, needed: list[PartRef], looks: int) -> list[PartRef]:
+        missing = await self._missing(slot, needed)
+        for _ in range(looks):
+            if not missing:
+                break
+            await self._clock.sleep(LOOK_AGAIN_S)
+            missing = await self._missing(slot, missing)
+        return missing
+
+    async def _have(
+        self, path: str, slot: int, missing: list[PartRef], source: Source | None, may_be_lost: bool
+    ) -> None:
+        for ref in missing:
+            try:
+                await self._uploads.have(slot, self._locate(path)[1], [ref], source)
+            except DiskFull:
+                raise
+            except AmberioError as error:
+                if not (may_be_lost and isinstance(error, BadBytes)):
+                    raise NotReady(f"a head of {path!r} names parts that are not here yet: {error}") from error
+                log.error("a body is lost: no replica has all of it", path=path, reason=str(error))
+
+    async def _missing(self, slot: int, refs: list[PartRef]) -> list[PartRef]:
+        missing = await self._parts.missing(slot, [ref.digest for ref in refs])
+        return [ref for ref in refs if ref.digest in missing]
+
+
+def _relied_on(own: Register, head: Head) -> set[str]:
+    """The parts that need not be here for `head` to be accepted, as the replica's own head names them already."""
+    if own.head is None:
+        return set()
+    older = {ref.digest for version in own.head.older for ref in replicated(version.parts)}
+    may_be_evicted = own.archived > 0 and own.head.version == NULL_VERSION
+    if may_be_evicted and not _keeps_body(own.head, head):
+        return older
+    return older | {ref.digest for ref in replicated(own.head.parts)}
+
+
+def _doubted(own: Register, head: Head) -> list[PartRef]:
+    """The parts that `head` takes over, and that may have been evicted before the archive's record was dropped.
+
+    Such a register (spec: Doubt) looks like one that was never archived.
+    """
+    if own.head is None or own.archived or own.head.version != NULL_VERSION or _keeps_body(own.head, head):
+        return []
+    named = {ref for version in head.versions for ref in version.parts}
+    return [ref for ref in replicated(own.head.parts) if ref in named]
+
+
+def _keeps_body(own: Head, head: Head) -> bool:
+    """Is `head` the replica's own head or the one right after it, with the same body as its null version?
+
+    After a gap, the archive may have had another body in between, and no longer have this one.
+    """
+    is_next = bool(own.recent) and own.recent[-1] in head.recent[-2:]
+    return is_next and head.version == NULL_VERSION and head.parts == own.parts

@@ -1,0 +1,241 @@
+"""Decides which life a starting node is in (impl/storage/disk_generations.py): is its disk new, or was an earlier one lost?
+
+*A disk with data* may be an old copy, restored from a backup, that lacks recent promises and accepted heads. So a
+starting node asks all others how far its disks had come (impl/storage/marks.py). An old copy is set aside, which leaves
+an empty disk. The node waits only briefly for nodes that do not answer: most starts are normal, and some node may be
+down. So an old copy goes undetected while all nodes that know better are unreachable.
+
+*An empty disk* holds no answer. Its node is `Uninitialised`: it serves no requests, does not vote, and asks
+all others which of its lives they know. They know every life in which it may have voted, as a link records the life
+before it carries any message (impl/cluster/disk_generations.py). Once enough have answered (`rejoining.may_decide`), the node
+begins the life after the highest one reported, or the first if none was. In a later life, the slots that were lost are
+behind. If the node has other disks with data, the same answers show whether those are old copies.
+
+Uninitialised nodes answer as well, so to create a cluster it is enough to start all its nodes. An operator who knows
+that a disk is new may say so instead (`start --init`). If a start is killed here, its decision is either durable or
+not. If not, the next start asks again; at worst, the number of a life is skipped.
+"""
+
+import asyncio
+from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import Final
+
+import structlog
+
+from impl.cluster.disk_generations import Lives
+from impl.cluster.endpoint import Endpoint
+from impl.cluster.epochs import Epochs
+from impl.cluster.handshake import NodeIdentity
+from impl.cluster.listener import Door, Upgraded
+from impl.cluster.liveness import Liveness
+from impl.cluster.marks import Marks, old_copies
+from impl.cluster.peers import Peers
+from impl.cluster.secret import Secret
+from impl.cluster.wire import Hello, Life
+from impl.config.settings import Settings
+from impl.environment import Clock, Network, Random
+from impl.errors import ConfigError, PeerError
+from impl.node.membership.addresses import addresses
+from impl.node.startup.settings_record import Presenting, SettingsRecord
+from impl.node.topology import Topology, topology_of
+from impl.protocol.membership import Membership
+from impl.protocol.rejoining import may_count, may_decide
+from impl.storage.disk_generations import FIRST
+from impl.storage.interface import LifeRecord
+
+ANSWER_S: Final = 1.0
+AGAIN_S: Final = 0.1
+SOON_S: Final = 0.01
+LOG_EVERY_S: Final = 10.0
+"""How often to log which nodes this one is waiting for."""
+CLOSE_REASON: Final = "this node has asked what it must know to start, and connects again to serve"
+
+log = structlog.get_logger(__name__)
+
+
+def begin_first_life(store: LifeRecord, node_id: str) -> None:
+    """Begin the first life: the operator says that the disks are new. Raises ConfigError if one was used, DiskFull."""
+    if store.life:
+        raise ConfigError(
+            f"a disk of {node_id} is empty, but another one is not, so it is none that is new; start without --init"
+        )
+    store.initialise(FIRST, ())
+
+
+def begin_life(store: LifeRecord, topology: Topology, reported: Collection[int]) -> None:
+    """Begin the life after the highest that this node or any other knows of. Raises DiskFull."""
+    life = 1 + max((store.life, *reported))
+    lost: list[int] = []
+    if life > FIRST:
+        # also slots that it does not hold: it may have gained them in an epoch that it has yet to learn of
+        lost = [slot for slot in range(len(topology.groups)) if store.is_lost(slot)]
+        log.warning(
+            "a disk was lost: what it held is to be caught up", life=life, slots=len({*lost} & {*topology.slots})
+        )
+    store.initialise(life, lost)
+
+
+class Uninitialised:
+    """An uninitialised node: it does not know yet which life it is in, or whether its disks are old copies."""
+
+    def __init__(
+        self,
+        identity: NodeIdentity,
+        membership: Membership,
+        settings: Settings,
+        store: LifeRecord,
+        agreed: SettingsRecord,
+        *,
+        clock: Clock,
+        random: Random,
+        network: Network,
+    ) -> None:
+        self.epochs = Epochs(membership)
+        self._settings = settings
+        self.topology = topology = topology_of(identity, self.epochs)
+        node_id, dialled_at = identity.node_id, self._addresses()
+        marks = Marks(node_id, dialled_at, store, clock)
+        liveness = Liveness(Hello(node_id, identity.incarnation), dialled_at, clock, marks)
+        endpoint = Endpoint(
+            identity,
+            Secret(settings.auth.cluster_secret),
+            Lives(store, is_asking=True),
+            liveness,
+            clock=clock,
+            random=random,
+            network=network,
+        )
+        endpoint.carry(self.epochs)
+        self._store = store
+        self._agreed = agreed
+        self._counters = endpoint.counters
+        self._node_id = node_id
+        self._groups = topology.groups
+        self._others = topology.others
+        self._clock = clock
+        self._answers: dict[str, Life] = {}
+        self._presenting = Presenting()
+        self._peers = Peers(endpoint, dialled_at)
+        self._door = Door(endpoint, self._others, None, self._peers.dialled_by)
+        self.epochs.follow(lambda _: self._peers.follow(self._addresses()))
+
+    def _addresses(self) -> Mapping[str, tuple[str, int]]:
+        """The members, and the nodes of the configuration, which may be all that are left of a later epoch."""
+        nodes = dict.fromkeys((*(node.node_id for node in self._settings.nodes), *self.topology.others))
+        return addresses(self._settings, self.epochs.current, (node for node in nodes if node != self.topology.node_id))
+
+    def rpc(self, request: Upgraded, transport: asyncio.Transport, leftover: bytes) -> None:
+        """Take over a connection on which another node wants a link (door.py)."""
+        self._door.upgrade(request, transport, leftover)
+
+    def open(self) -> None:
+        """Start connecting to the others."""
+        self._peers.open()
+
+    @property
+    def why(self) -> str:
+        """For operators: why the node does not serve, and which nodes it waits for."""
+        heard = self._answers if self.has_agreed_settings else self._agreeing
+        silent = [node for node in self._others if node not in heard]
+        faults = "; ".join(f"{node}: {fault}" for node, fault in self._peers.faults().items() if node in silent)
+        if self._store.is_initialised and not self.has_agreed_settings:
+            changed = ", ".join(self._agreed.changed) or "the agreed settings"
+            return (
+                f"{self._node_id} waits for {', '.join(silent)} to start with the same values of {changed}; "
+                f"the log has any that differ, and docs/tutorial/cluster.md says how to change them ({faults})"
+            )
+        if self._store.is_initialised:
+            return (
+                f"{self._node_id} asks the others whether its disks are old copies, and waits a moment for "
+                f"{', '.join(silent)}"
+            )
+        if not self.topology.is_serving:
+            return f"{self._node_id} is not a member, as far as it knows; run `amberio members add` ({faults})"
+        otherwise = "if this disk was never used, stop this node and run it once with --init"
+        if self.topology.epoch:
+            otherwise = "give up on them with `amberio members dead`"
+        return (
+            f"{self._node_id} is uninitialised: it asks the others whether its disk is new, and waits for "
+            f"{', '.join(silent)}; start them, or {otherwise}" + (f" ({faults})" if faults else "")
+        )
+
+    @property
+    def has_agreed_settings(self) -> bool:
+        """Is it known that the cluster has this node's settings? A peer answers only if it has the same."""
+        return self._agreed.may_serve(self._others, self._agreeing, self._counters.refused["settings"] > 0)
+
+    @property
+    def _agreeing(self) -> Mapping[str, bool]:
+        if self._agreed.is_withdrawn:
+            return self._presenting.agreeing
+        return {node: answer.is_serving for node, answer in self._answers.items()}
+
+    async def agree_on_settings(self) -> None:
+        """Wait until `has_agreed_settings`, however long that takes."""
+        await self._ask_until(lambda: self.has_agreed_settings)
+
+    async def has_compared(self, within_s: float) -> bool:
+        """Ask the others how far this node's disks had come; False if some still may answer after `within_s`."""
+        end_s = self._clock.monotonic_s() + within_s
+        while not self._have_all_answered:
+            left_s = end_s - self._clock.monotonic_s()
+            if left_s <= 0:
+                return False
+            await asyncio.gather(*(self._ask(node, left_s) for node in self._others if node not in self._answers))
+            await self._clock.sleep(SOON_S)
+        return True
+
+    @property
+    def old_copies(self) -> Collection[int]:
+        """The disks of this node that are old copies, as far as reported; all of them if it has begun a later life."""
+        if any(answer.life > self._store.life for answer in self._answers.values()):
+            return tuple(self._store.marks)
+        found = (old_copies(self._node_id, self._store, answer.marks) for answer in self._answers.values())
+        return frozenset[int]().union(*found)
+
+    @property
+    def not_restored(self) -> Sequence[str]:
+        """The nodes that were not restored along with this one, though the operator said that all were."""
+        life = self._store.life if self._store.is_restored else 0
+        return sorted(node for node, answer in self._answers.items() if 0 < answer.life < life)
+
+    async def reported_lives(self) -> Collection[int]:
+        """The lives of this node that the others know of, once enough of them have answered."""
+        await self._ask_until(lambda: self._may_decide and self.has_agreed_settings)
+        return [answer.life for answer in self._answers.values()]
+
+    async def _ask_until(self, is_done: Callable[[], bool]) -> None:
+        log_at_s = self._clock.monotonic_s() + ANSWER_S  # a short wait is normal, and not worth a warning
+        while not is_done():
+            await asyncio.gather(*(self._ask(node, ANSWER_S) for node in self._others if node not in self._answers))
+            if self._agreed.is_withdrawn and not self.has_agreed_settings:
+                await self._presenting.poll(self._peers, self._others, ANSWER_S)
+            if not is_done():
+                await self._clock.sleep(AGAIN_S)
+                if self._clock.monotonic_s() >= log_at_s:
+                    log_at_s = self._clock.monotonic_s() + LOG_EVERY_S
+                    log.warning("uninitialised", text=self.why)
+
+    async def close(self) -> None:
+        """Close all links."""
+        self._door.close(CLOSE_REASON)
+        await self._peers.close(CLOSE_REASON)
+
+    @property
+    def _may_decide(self) -> bool:
+        if self.topology.epoch or not self.topology.is_serving:  # its replica sets may have been any
+            return self.topology.is_serving and all(node in self._answers for node in self._others)
+        # at least one, as a node that is alone in its replica sets has no other replicas that remember it
+        return bool(self._answers or not self._others) and may_decide(self._groups, self._node_id, self._answers)
+
+    @property
+    def _have_all_answered(self) -> bool:
+        silent = [node for node in self._others if node not in self._answers]
+        is_enough = may_count(self._groups, self._node_id, self._answers)
+        return not silent or (is_enough and all(self._peers.has_refused(node) for node in silent))
+
+    async def _ask(self, node: str, timeout_s: float) -> None:
+        try:
+            self._answers[node] = await self._peers.ask_life(node, timeout_s)
+        except PeerError as error:
+            log.debug("no answer yet", peer=node, error=str(error))

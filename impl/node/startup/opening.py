@@ -1,0 +1,413 @@
+"""Opens what a node needs before anything else: clock, network, disks, and its trace, completed after a crash."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from contextlib import AbstractAsyncContextManager, ExitStack, nullcontext
+from dataclasses import dataclass
+from functools import cached_property, partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, Protocol
+
+import structlog
+
+from impl.archive.interface import Archive
+from impl.archive.opening import open_archive
+from impl.archive.settings import ArchiveSettings
+from impl.cluster.handshake import NodeIdentity
+from impl.cluster.registry.embedded import Cluster
+from impl.config.agreed import agreed_values
+from impl.config.settings import NodeSettings, Settings
+from impl.environment import Clock, Disk, Network, Random, RealClock, RealDisk, RealNetwork, RealRandom
+from impl.errors import ConfigError, Damaged
+from impl.model import slot_of
+from impl.node.coordinator.rounds import Rounds
+from impl.node.membership.record import Record
+from impl.node.startup.bootstrap import Uninitialised, begin_first_life, begin_life
+from impl.node.startup.settings_record import SettingsRecord
+from impl.protocol.membership import Membership
+from impl.storage import engines
+from impl.storage.disks import join
+from impl.storage.interface import Store
+from impl.storage.layout import Lock
+from impl.storage.membership import Configured
+from impl.storage.memory import Budget, MemoryDisk
+from impl.storage.reserve import RealSpace, Reserve, Room, Space
+from impl.storage.store import RegisterStore
+from impl.trace import FileTrace, NoTrace, Tracer, complete
+
+if TYPE_CHECKING:
+    from impl.logtier.service import LogService
+
+AT_ONCE_S: Final = 0.1
+COMPARE_S: Final = 1.0
+"""How long a starting node waits for others to report how far its disks had come. After `AT_ONCE_S` it also accepts
+links from them. The nodes that it needs for a quorum answer sooner, or it could not serve anyway."""
+
+log = structlog.get_logger(__name__)
+Receive = Callable[[Uninitialised], AbstractAsyncContextManager[object]]
+OpenArchive = Callable[[ArchiveSettings, bool], Awaitable[Archive]]
+OpenLogTier = Callable[[Settings, str, ExitStack], Awaitable["LogService"]]
+
+
+class Release(Protocol):
+    """A lock that is held."""
+
+    def release(self) -> None: ...
+
+
+class Doors:
+    """The node's interfaces to the outside world: the real ones, unless a simulator passes its own.
+
+    `lock` locks a data directory. `archive` opens the archive of the given settings; its flag says whether that archive
+    has answered before. `log_tier` opens that of a node, and adds its locks to the stack. `receive` is a context in
+    which other nodes can reach an uninitialised node. `is_new` is the caller's assurance that the disks were never used
+    (bootstrap.py).
+    """
+
+    def __init__(
+        self,
+        *,
+        clock: Clock | None = None,
+        random: Random | None = None,
+        disk: Disk | None = None,
+        network: Network | None = None,
+        lock: Callable[[Path], Release] = Lock,
+        archive: OpenArchive | None = None,
+        log_tier: OpenLogTier | None = None,
+        disk_at: Callable[[Path], Disk] | None = None,
+        space_at: Callable[[Path], Space] = RealSpace,
+        receive: Receive = nullcontext,
+        is_new: bool = False,
+    ) -> None:
+        self.receive = receive
+        self.is_new = is_new
+        self.clock = clock or RealClock()
+        self.random = random or RealRandom()
+        self.disk = usual = disk or RealDisk()
+        self.disk_at = disk_at or (lambda directory: usual)
+        self.space_at = space_at
+        self.network = network or RealNetwork()
+        self.lock = lock
+        self.archive = archive or self._open_archive
+        self.log_tier = log_tier or _open_log_tier
+
+    async def _open_archive(self, settings: ArchiveSettings, was_there: bool) -> Archive:
+        return await open_archive(settings, was_there, self.clock, self.random, self.disk)
+
+
+async def _open_log_tier(settings: Settings, node_id: str, locks: ExitStack) -> "LogService":
+    from impl.logtier.opening import open_service  # late: most nodes have no log
+
+    return await open_service(settings, node_id, locks)
+
+
+@dataclass(frozen=True)
+class Opened:
+    """The open resources of a node; `directories` maps a slot to the directory of its disk, `bodies` holds parts."""
+
+    store: Store
+    directories: Sequence[Path]
+    bodies: Disk
+    tracer: Tracer
+    rounds: Rounds
+    room: Room
+    locks: ExitStack
+    record: Record
+
+
+@dataclass(frozen=True)
+class _Start:
+    """The node that is to be started, and with what."""
+
+    settings: Settings
+    cluster: Cluster
+    node_id: str
+    doors: Doors
+    may_migrate: bool = True
+
+    @property
+    def me(self) -> NodeSettings:
+        return self.settings.node(self.node_id)
+
+    @property
+    def is_durable(self) -> bool:
+        return engines.ENGINES[self.settings.storage.engine].is_durable
+
+    @cached_property
+    def budget(self) -> Budget:
+        return Budget(self.settings.storage.memory_bytes_max)
+
+    @property
+    def disks(self) -> dict[Path, Disk]:
+        return {place.path: self.doors.disk_at(place.path) for place in self.me.disks}
+
+    @cached_property
+    def record(self) -> Record:
+        return Record(self.disks, self.cluster.first_membership)
+
+    @cached_property
+    def agreed(self) -> SettingsRecord:
+        return SettingsRecord(self.disks, agreed_values(self.settings))
+
+
+async def open_node(
+    settings: Settings,
+    cluster: Cluster,
+    node_id: str,
+    log: structlog.stdlib.BoundLogger,
+    doors: Doors,
+    may_migrate: bool,
+) -> Opened:
+    """Open the disks of a node and complete its last trace; on an error, everything is closed again.
+
+    Raises ConfigError if a disk cannot be used, DiskFull.
+    """
+    start = _Start(settings, cluster, node_id, doors, may_migrate)
+    with ExitStack() as undo:
+        locks = _lock(start)
+        undo.callback(locks.close)
+        reserves = _use_reserves(start)
+        undo.callback(_keep_reserves, reserves)
+        disks = await _open_current_disks(start, undo)
+        if reason := settings.log.why_not_shared(len(start.record.epochs.current.present)):
+            raise ConfigError(reason)
+        start.agreed.confirm()
+        store, directories = disks.store, disks.directories
+        tracer = _open_trace(start, store, log)
+        undo.callback(tracer.abandon)
+        for each, reserve in zip(disks.each, reserves, strict=True):
+            each.reserve = reserve
+        store.start(asyncio.get_running_loop(), tracer)
+        rounds = Rounds(node_id, store)
+        await rounds.open()
+        undo.pop_all()
+    room = Room({store.disk: reserve for store, reserve in zip(disks.each, reserves, strict=True)})
+    await room.look()
+    start.record.epochs.follow(partial(_note_copies, disks.each))
+    bodies = doors.disk if start.is_durable else MemoryDisk(start.budget)
+    if not start.is_durable:
+        log.warning("this node keeps its data in memory only, and loses it when it stops", life=store.life)
+    return Opened(store, directories, bodies, tracer, rounds, room, locks, start.record)
+
+
+def _note_copies(stores: Sequence[RegisterStore], membership: Membership) -> None:
+    for store in stores:
+        store.is_only_copy = membership.placement.factor == 1
+
+
+def _use_reserves(start: _Start) -> list[Reserve]:
+    """Free the reserved space on the node's disks for the start."""
+    space_at = start.doors.space_at if start.is_durable else lambda _: start.budget
+    reserves = [Reserve(place.path, space_at) for place in start.me.disks]
+    for reserve in reserves:
+        reserve.use()
+    return reserves
+
+
+def _keep_reserves(reserves: Sequence[Reserve]) -> None:
+    for reserve in reserves:
+        reserve.keep()
+
+
+@dataclass(frozen=True)
+class _OpenedDisks:
+    """The registers on a node's disks, slot -> the directory of its disk, and the store of each configured disk."""
+
+    store: Store
+    directories: Sequence[Path]
+    each: Sequence[RegisterStore]
+
+
+def _lock(start: _Start) -> ExitStack:
+    """Lock the data directories of this node; raises ConfigError if another process holds one."""
+    with ExitStack() as locks:
+        for place in start.me.disks:
+            locks.callback(start.doors.lock(place.path).release)
+        return locks.pop_all()
+
+
+def _open_disks(start: _Start, undo: ExitStack, *, may_lose: bool = False) -> _OpenedDisks:
+    """Open the databases of this node; `undo` closes them.
+
+    With `may_lose`, a database that is damaged beyond repair is set aside, provided that other nodes have replicas.
+    """
+    settings, cluster, me = start.settings, start.cluster, start.me
+    stores = []
+    is_only_copy = start.record.epochs.current.placement.factor == 1
+    for place in me.disks:
+
+        def open_store(directory: Path = place.path) -> RegisterStore:
+            opening = engines.Opening(start.doors.disk_at(directory), start.budget, start.may_migrate)
+            return RegisterStore(
+                engines.open_engine(settings.storage.engine, directory, opening),
+                settings.limits.cache_bytes // len(me.disks),
+                is_tiered=lambda path: settings.archive.mode_of(path) != "none",
+                slot_of=lambda path: slot_of(path, cluster.wanted.total_slots),
+            )
+
+        try:
+            store = open_store()
+        except Damaged as error:
+            if not may_lose or is_only_copy:
+                raise
+            log.error("a disk is damaged: the node goes on without what it held", reason=str(error))
+            _move_aside(start, place.path, "damaged")
+            store = open_store()
+        store.is_only_copy = is_only_copy
+        undo.callback(store.abandon)
+        stores.append(store)
+    configured = [Configured(place.path, place.weight) for place in me.disks]
+    return _OpenedDisks(*join(me.node_id, configured, stores, cluster.wanted.total_slots), stores)
+
+
+async def _open_current_disks(start: _Start, undo: ExitStack) -> _OpenedDisks:
+    """Open the databases of this node without old copies, and begin a new life if a disk is empty."""
+    while True:  # each old copy leaves an empty disk, so this ends
+        disks = _open_disks(start, undo, may_lose=True)
+        old = await (_old_copies(start, disks.store) if disks.store.is_initialised else _be_born(start, disks))
+        if not old:
+            return disks
+        _set_aside(start, disks, old)
+
+
+async def _old_copies(start: _Start, store: Store) -> Collection[int]:
+    """The disks of this node that were further ahead by what other nodes last learned of them."""
+    node_id = start.node_id
+    if start.record.epochs.current.serving == (node_id,):
+        return ()
+    uninitialised = _uninitialised(start, store)
+    try:
+        uninitialised.open()
+        if not await uninitialised.has_compared(AT_ONCE_S) or not uninitialised.has_agreed_settings:
+            # other nodes may be starting too, and have the same question
+            async with start.doors.receive(uninitialised):
+                await uninitialised.has_compared(COMPARE_S)
+                await uninitialised.agree_on_settings()
+        if uninitialised.not_restored:
+            others = ", ".join(uninitialised.not_restored)
+            raise ConfigError(
+                f"{node_id} was put back with --restored, but not {others}: put back all nodes; "
+                f"or empty the disks of {node_id}, and it takes over what the others have"
+            )
+        return uninitialised.old_copies
+    finally:
+        await uninitialised.close()
+
+
+def _set_aside(start: _Start, disks: _OpenedDisks, old: Collection[int]) -> None:
+    """Set aside the databases of these disks, so that the node treats the disks as empty.
+
+    They are kept in case somebody needs them. Parts stay where they are: their names are their digests, so they are
+    still valid, and need not be copied from other nodes again. Raises ConfigError.
+    """
+    for store, place in zip(disks.each, start.me.disks, strict=True):
+        store.abandon()
+        if store.disk not in old:
+            continue
+        log.warning("a disk is an old copy, put back", disk=str(place.path))
+        _move_aside(start, place.path, f"old-copy-{store.mark}")
+
+
+def _move_aside(start: _Start, directory: Path, why: str) -> None:
+    kept = engines.move_aside(start.settings.storage.engine, directory, why, start.doors.disk_at(directory))
+    log.warning("a database is set aside; what it held is had from other nodes", kept=str(kept))
+
+
+async def _be_born(start: _Start, disks: _OpenedDisks) -> Collection[int]:
+    """Begin a life on a node with an empty disk, unless other disks are old copies; returns those."""
+    if start.doors.is_new:
+        begin_first_life(disks.store, start.node_id)
+        return ()
+    uninitialised = _uninitialised(start, disks.store)
+    async with start.doors.receive(uninitialised):
+        try:
+            uninitialised.open()
+            lives = await uninitialised.reported_lives()
+            old = {each.disk for each in disks.each if each.is_initialised}.intersection(uninitialised.old_copies)
+            if not old:
+                begin_life(disks.store, uninitialised.topology, lives)
+            return old
+        finally:
+            await uninitialised.close()
+
+
+def _uninitialised(start: _Start, store: Store) -> Uninitialised:
+    doors = start.doors
+    uninitialised = Uninitialised(
+        NodeIdentity(start.node_id, 0, start.cluster.cluster_id, agreed_values(start.settings)),
+        start.record.epochs.current,
+        start.settings,
+        store,
+        start.agreed,
+        clock=doors.clock,
+        random=doors.random,
+        network=doors.network,
+    )
+    uninitialised.epochs.follow(start.record.epochs.enter)
+    return uninitialised
+
+
+def initialise(
+    settings: Settings,
+    cluster: Cluster,
+    node_id: str,
+    doors: Doors | None = None,
+    may_migrate: bool = True,
+) -> None:
+    """Declare the disks of a node new, unless it is initialised; raises ConfigError if one was used, DiskFull."""
+    start = _Start(settings, cluster, node_id, doors or Doors(), may_migrate)
+    if not start.is_durable:
+        raise ConfigError(
+            f"storage.engine is {settings.storage.engine}, which cannot record that it is new: start all nodes "
+            "without --init, and they find that out from each other"
+        )
+    with ExitStack() as undo:
+        undo.callback(_lock(start).close)
+        store = _open_disks(start, undo).store
+        if not store.is_initialised:
+            begin_first_life(store, node_id)
+
+
+def accept_copies(
+    settings: Settings, cluster: Cluster, node_id: str, doors: Doors | None = None, may_migrate: bool = True
+) -> None:
+    """Declare that all nodes were restored from copies of their disks; raises ConfigError if one is empty, DiskFull."""
+    start = _Start(settings, cluster, node_id, doors or Doors(), may_migrate)
+    with ExitStack() as undo:
+        undo.callback(_lock(start).close)
+        store = _open_disks(start, undo).store
+        if not store.is_initialised:
+            raise ConfigError(f"a disk of {node_id} is empty: nothing was put back there; start it without --restored")
+        store.be_restored(store.life + 1)
+
+
+def accept_settings(settings: Settings, cluster: Cluster, node_id: str) -> None:
+    """Declare that no node serves with other agreed settings than these. Raises ConfigError if this node is running."""
+    start = _Start(settings, cluster, node_id, Doors())
+    with _lock(start):
+        start.agreed.confirm()
+
+
+def _open_trace(start: _Start, store: Store, log: structlog.stdlib.BoundLogger) -> Tracer:
+    """Complete the last incarnation's trace, then open the one for this incarnation. Raises ConfigError."""
+    settings, node_id, doors = start.settings, start.node_id, start.doors
+    if not settings.trace.enabled:
+        store.begin()
+        return NoTrace()
+    directory = settings.trace.directory
+    assert directory is not None  # the configuration refuses tracing without one
+    _make(directory)
+    added = sum(complete(directory, node_id, store.counted, durable, disk) for disk, durable in store.events_left())
+    if added:
+        log.info("completed the trace of the last incarnation", events=added)
+    store.begin()
+    tracer = FileTrace(directory, node_id, store.incarnation, doors.clock.now_ms, store.prune_events, doors.disk)
+    tracer.start(start.cluster.cluster_id, start.cluster.node_ids)
+    return tracer
+
+
+def _make(directory: Path) -> None:
+    try:
+        directory.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        raise ConfigError(f"{directory}: cannot be made: {error.strerror}; check trace.directory") from None

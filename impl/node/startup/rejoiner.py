@@ -1,0 +1,227 @@
+"""Brings this node back after it lost a disk: it catches up on the slots that it lost before it votes in them again.
+
+An acceptor that has forgotten its promises must not vote. First, every other node discards the replies that this node
+gave in its earlier life, and confirms that. From then on, whatever was decided with the help of those replies is on the
+disks of others. Then this node asks enough replicas to share one with each quorum that it was in for all paths that
+they know, and takes over each path, backed by their promises. If none of them knows a path, nothing was decided there.
+Spec: Lose, Meet, Gather, Tell, Rejoin and Back of spec/tla/Healing.tla.
+
+The node does not coordinate before all others have confirmed, and its replica refuses requests until it is back
+(replica.py).
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
+from typing import Final
+
+import structlog
+from prometheus_client import Metric
+from prometheus_client.registry import Collector
+
+from impl import metrics
+from impl.cluster import wire
+from impl.cluster.peers import Peers
+from impl.errors import AmberioError, NotReady
+from impl.model import NO_BALLOT, VIRGIN, Register, vacant
+from impl.node.coordinator.coordinator import Coordinator
+from impl.node.limits import Timing
+from impl.node.topology import Topology
+from impl.protocol import events
+from impl.protocol.rejoining import enough_others, is_sole_receiver
+from impl.storage.floors import raised_floor
+from impl.storage.interface import LifeRecord
+from impl.trace import Tracer
+
+EVERY_S: Final = 0.5
+"""The pause after a failed attempt to come back: some other node is down."""
+PATHS_MAX: Final = 1000
+"""How many paths to ask for at a time."""
+REJOINS_AT_ONCE_MAX: Final = 16
+FIRST_LIFE: Final = 1
+LOSE_LIFE: Final = "lose_life"
+LOSE_INCARNATION: Final = "lose_incarnation"
+LOSE_SEQ: Final = "lose_seq"
+
+log = structlog.get_logger(__name__)
+
+
+class Rejoiner(Collector):
+    """Brings one node back."""
+
+    def __init__(
+        self,
+        topology: Topology,
+        store: LifeRecord,
+        coordinator: Coordinator,
+        peers: Peers,
+        tracer: Tracer,
+        *,
+        timing: Timing,
+    ) -> None:
+        self._node_id = topology.node_id
+        self._topology = topology
+        self._others = topology.others
+        self._groups = topology.groups
+        self._reads = topology.read_ids("b")
+        self._store = store
+        self._peers = peers
+        self._coordinator = coordinator
+        self._tracer = tracer
+        self._timing = timing
+        self._slots = _lost(topology, store.behind)
+        self._informed: dict[str, str] = {}
+        self._limit = asyncio.Semaphore(REJOINS_AT_ONCE_MAX)
+        self.rejoined = 0
+        self.keep_epoch: Callable[[], Awaitable[None]]
+        self.fetch_uploaded: Callable[[], Awaitable[None]]
+
+    def not_ready(self) -> str | None:
+        """Why this node must not coordinate yet; None if it may."""
+        if not self._topology.is_serving:
+            return f"{self._node_id} is not a member of the cluster; use another node, or run `amberio members add`"
+        missing = [node for node in self._others if node not in self._informed]
+        if not self._store.behind or not missing:
+            return None
+        return f"it lost its disk, and {', '.join(missing)} must learn of that first; start what is down"
+
+    def slots_behind(self) -> int:
+        """How many of this node's slots it has lost, and not recovered yet."""
+        return len(self._store.behind.intersection(self._topology.slots))
+
+    def collect(self) -> Iterator[Metric]:
+        """The progress of the recovery, for Prometheus."""
+        yield metrics.REJOIN_SLOTS_BEHIND.of(self.slots_behind())
+        yield metrics.REJOIN_PATHS.of(self.rejoined)
+
+    async def look(self) -> None:
+        """Catch up, if this node is behind; raises NotReady while nodes that it needs are down."""
+        if not self._store.behind:
+            return
+        lose = await self.trace_loss()
+        await self._inform_others(lose)
+        read, epoch = next(self._reads), self._topology.epoch
+        gather = self._tracer.emit(
+            events.Gather(
+                cause=tuple(event for event in self._informed.values() if event),
+                read=read,
+                counted=tuple(self._informed),
+                slots=self._slots,
+                total_slots=len(self._groups),
+            )
+        )
+        if any(is_sole_receiver(self._groups[slot], self._node_id) for slot in self._store.behind):
+            await self._coordinator.check_unfinished()
+        pages = await self._gather(read, gather)
+        await self.fetch_uploaded()
+        await self.keep_epoch()
+        if epoch != self._topology.epoch:
+            raise NotReady("the membership has changed meanwhile")
+        await self._back(read, pages)
+
+    async def trace_loss(self) -> str:
+        """Trace once that this life has begun, if it is not the first; returns the event's id, "" without tracing.
+
+        This must be the first event of the life, also on a node that is no replica: it lost the ballot rounds it had
+        used.
+        """
+        store, life = self._store, self._store.life
+        if life == FIRST_LIFE:
+            return ""
+        if await store.recall(LOSE_LIFE) < life:
+            event = self._tracer.emit(events.Lose(slots=self._slots, total_slots=len(self._groups)))
+            self._tracer.flush()
+            if event:
+                await store.remember(LOSE_INCARNATION, store.incarnation)
+                await store.remember(LOSE_SEQ, int(event.rpartition(".")[2]))
+            await store.remember(LOSE_LIFE, life)
+        if not self._tracer.enabled:
+            return ""
+        return f"{self._node_id}.{await store.recall(LOSE_INCARNATION)}.{await store.recall(LOSE_SEQ)}"
+
+    async def _inform_others(self, lose: str) -> None:
+        """Make all others discard this node's earlier replies; raises NotReady while one does not answer."""
+        missing = [node for node in self._others if node not in self._informed]
+        calls = (self._peers.meet(node, self._store.life, lose, self._slots, self._timing.step_s) for node in missing)
+        for node, answer in zip(missing, await asyncio.gather(*calls, return_exceptions=True), strict=True):
+            if isinstance(answer, str):
+                self._informed[node] = answer
+            elif not isinstance(answer, AmberioError):
+                raise answer
+        reason = self.not_ready()
+        if reason is not None:
+            raise NotReady(reason)
+
+    async def _gather(self, read: str, gather: str) -> dict[str, wire.KnownPage]:
+        """Take over all paths that others know; returns each node's last page, with the event of its first one."""
+        pages: dict[str, wire.KnownPage] = {}
+
+        async def ask(node: str) -> None:
+            held = self._store.behind.intersection(self._topology.slots)
+            slots = tuple(slot for slot in sorted(held) if node in self._groups[slot].nodes)
+            if slots:
+                pages[node] = await self._take_over(node, slots, read, gather)
+
+        others = [node for node in self._topology.nodes if node != self._node_id]
+        answers = await asyncio.gather(*(ask(node) for node in others), return_exceptions=True)
+        for node, answer in zip(others, answers, strict=True):
+            if isinstance(answer, AmberioError):
+                log.info("does not list its paths", peer=node, reason=str(answer))
+            elif isinstance(answer, BaseException):
+                raise answer
+        return pages
+
+    async def _take_over(self, node: str, slots: tuple[int, ...], read: str, gather: str) -> wire.KnownPage:
+        request = wire.Known(read, gather, self._slots, slots, None, PATHS_MAX)
+        event = ""
+        while True:
+            page = await self._peers.known(node, request, self._timing.part_s)
+            event = event or page.event
+            rejoined = await asyncio.gather(*(self._rejoin(path) for path in page.paths))
+            self.rejoined += sum(rejoined)
+            if page.next_after is None:
+                return wire.KnownPage(event, [], None, page.floors)
+            request = wire.Known(read, gather, self._slots, slots, page.next_after, PATHS_MAX)
+
+    async def _rejoin(self, path: str) -> bool:
+        async with self._limit:
+            return await self._coordinator.rejoin(path)
+
+    async def _back(self, read: str, pages: dict[str, wire.KnownPage]) -> None:
+        """Vote again, with the others' floors (promises of forgotten paths); raises NotReady if too few answered."""
+        floors: dict[int, Register] = {}
+        for slot in self._store.behind:
+            group = self._groups[slot]
+            counted = [pages[node] for node in group.nodes if node in pages]
+            others = group.source if is_sole_receiver(group, self._node_id) else group
+            if self._node_id in group.nodes and not others.is_quorum(pages, enough_others):
+                away = ", ".join(node for node in group.nodes if node not in pages and node != self._node_id)
+                raise NotReady(
+                    f"slot {slot} cannot be caught up without {away}; start what is down; if that lost its disk, too, "
+                    "restore the whole cluster from a backup (docs/operate/backup.md)"
+                )
+            floors[slot] = _highest(floor for page in counted for of, floor in page.floors if of == slot)
+        back = events.Back(
+            cause=tuple(page.event for page in pages.values() if page.event),
+            read=read,
+            counted=tuple(pages),
+            slots=self._slots,
+            total_slots=len(self._groups),
+        )
+        await self._store.caught_up(floors, back)
+        log.info("caught up after a lost disk", slots=len(floors), paths=self.rejoined)
+
+
+def _lost(topology: Topology, behind: Collection[int]) -> tuple[int, ...] | None:
+    """The slots that a node lost; None if it lost all that it has, and so everything it ever used."""
+    return (
+        None
+        if len(behind) == len(topology.groups) or (not topology.epoch and set(topology.slots) <= set(behind))
+        else tuple(sorted(behind))
+    )
+
+
+def _highest(floors: Iterable[Register]) -> Register:
+    highest = Register(NO_BALLOT, NO_BALLOT, vacant(0))
+    for floor in floors:
+        highest = raised_floor(highest, floor)
+    return highest if highest.promised else VIRGIN

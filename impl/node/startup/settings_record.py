@@ -1,0 +1,121 @@
+"""A node's durable record of the agreed settings (impl/config/agreed.py) that its cluster has confirmed.
+
+The handshake separates nodes that differ, but a node needs no link to serve a logged bucket, or slots that it holds
+alone. So a node serves only with confirmed values, and all confirmed records of a cluster are equal:
+
+- A node withdraws its record before it presents other values to any peer.
+- New values are confirmed by a peer that serves with them, or else once all members present them at the same time.
+  At different times is not enough: a member can go back while another still serves with the former values.
+- A node without a record is new, or has new disks. For it a majority suffices, as a cluster may begin with one.
+"""
+
+import asyncio
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+import structlog
+
+from impl.cluster.handshake import differences
+from impl.cluster.peers import Peers
+from impl.environment import Disk
+from impl.errors import ConfigError, PeerError
+from impl.storage.layout import AGREED_SETTINGS
+
+log = structlog.get_logger(__name__)
+
+
+class _Content(msgspec.Struct, frozen=True):
+    """The values that were last confirmed; `is_withdrawn` if the node has been started with others since."""
+
+    values: dict[str, str]
+    is_withdrawn: bool = False
+
+
+class SettingsRecord:
+    """The record on `disks`, by directory, of a node that starts with `values`. It is withdrawn if they differ.
+
+    Raises ConfigError if that cannot be written.
+    """
+
+    def __init__(self, disks: Mapping[Path, Disk], values: dict[str, str]) -> None:
+        self._disks = disks
+        self._own = _Content(values)
+        self._found = {path: content for path, disk in disks.items() if (content := _read(path, disk))}
+        earlier = next((content for content in self._found.values() if content != self._own), None)
+        self.is_withdrawn = earlier is not None
+        self.changed = differences(values, "here", earlier.values, "in the cluster") if earlier else {}
+        """A description of each setting that differs from the record, by key."""
+        if earlier is not None and self.changed:
+            log.warning("agreed settings have changed", text="; ".join(self.changed.values()))
+            if errors := self._write(_Content(earlier.values, is_withdrawn=True)):
+                raise ConfigError(f"the change of {', '.join(self.changed)} cannot be recorded: {errors}")
+
+    def may_serve(self, others: Collection[str], agreeing: Mapping[str, bool], is_disputed: bool) -> bool:
+        """Does the cluster have this node's values?
+
+        `others` are the other members. `agreeing` are the peers that have presented equal values, each with whether it
+        serves. `is_disputed`: a peer has presented different ones, so the record may be from an old backup.
+        """
+        if any(agreeing.values()):
+            return True
+        count = sum(node in agreeing for node in others)
+        if self.is_withdrawn:
+            return count == len(others)
+        return (bool(self._found) and not is_disputed) or 2 * (count + 1) > len(others) + 1
+
+    def confirm(self) -> None:
+        """Record that the cluster has this node's values. If that fails, the next start asks the peers again."""
+        self.is_withdrawn = False
+        if errors := self._write(self._own):
+            log.warning("the agreed settings are not recorded", reason=errors)
+
+    def _write(self, content: _Content) -> str:
+        """Returns the errors; "" if every disk has the content."""
+        errors = []
+        for directory, disk in self._disks.items():
+            try:
+                if self._found.get(directory) != content:
+                    disk.write_durably(directory / AGREED_SETTINGS, [msgspec.json.encode(content)])
+                    self._found[directory] = content
+            except OSError as error:
+                errors.append(f"{directory}: {error.strerror}")
+        return "; ".join(errors)
+
+
+class Presenting:
+    """The peers that present this node's values at the same time, found by a double collect.
+
+    A link ends with either process. So peers that answer two consecutive polls, each over one link, all ran with these
+    values between the polls. A peer that serves counts at once: its values cannot be changed without this node.
+    """
+
+    def __init__(self) -> None:
+        self.agreeing: dict[str, bool] = {}
+        """As for `SettingsRecord.may_serve`."""
+        self._links: dict[str, object] = {}
+
+    async def poll(self, peers: Peers, nodes: Collection[str], timeout_s: float) -> None:
+        """Ask all these nodes, and replace `agreeing`."""
+        links: dict[str, object] = {}
+        agreeing = {}
+
+        async def ask(node: str) -> None:
+            with suppress(PeerError):
+                is_serving = (await peers.ask_life(node, timeout_s)).is_serving
+                link = links[node] = peers.link_to(node)
+                if is_serving or (link is not None and link is self._links.get(node)):
+                    agreeing[node] = is_serving
+
+        await asyncio.gather(*map(ask, nodes))
+        self.agreeing, self._links = agreeing, links
+
+
+def _read(directory: Path, disk: Disk) -> _Content | None:
+    try:
+        return msgspec.json.decode(disk.read(directory / AGREED_SETTINGS), type=_Content)
+    except FileNotFoundError:
+        return None
+    except (OSError, ValueError, msgspec.DecodeError):
+        return _Content({}, is_withdrawn=True)

@@ -1,0 +1,360 @@
+"""The upkeep of parts goes on where a disk has bad sectors, or has failed; and nothing that is in use is deleted."""
+
+import asyncio
+import hashlib
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import count
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, Final, cast
+
+import msgspec
+import pytest
+
+from impl import metrics
+from impl.archive.tests.rig import Clock
+from impl.cluster.peers import Peers
+from impl.errors import AmberioError, NeverWritten
+from impl.model import NO_BALLOT, PART_BYTES, VIRGIN, Ballot, Head, PartRef, Register, ReplicaSet, slot_of
+from impl.node.cache import evictor
+from impl.node.cache.evictor import Evictor
+from impl.node.coordinator.lister import Lister
+from impl.node.coordinator.uploads import Uploads
+from impl.node.limits import Timing
+from impl.node.maintenance.garbage_collector import GarbageCollector
+from impl.node.maintenance.scrubber import Scrubber
+from impl.node.tests.rig import seen_by
+from impl.protocol.acceptor import Step, on_accept
+from impl.protocol.messages import Accept
+from impl.storage.interface import Store
+from impl.storage.layout import Dealt
+from impl.storage.parts import PartStore
+from impl.storage.tests.rig import BadSectors, Remembering, head
+from impl.storage.tests.several_disks import SLOTS, Opened, break_disk, places
+from impl.storage.tests.test_rotten_rows import rot
+from impl.tests.moved import assert_moved
+
+GROUP: Final = ReplicaSet(("n1", "n2"), 1)
+GRACE_S: Final = 5.0
+PATHS: Final = [f"p/{number}" for number in range(12)]
+
+
+def body_of(path: str) -> bytes:
+    return f"the body of {path}".encode() * 100
+
+
+def digest_of(path: str) -> str:
+    return hashlib.sha256(body_of(path)).hexdigest()
+
+
+class Other:
+    """The other replica, which has the parts of all paths."""
+
+    def __init__(self) -> None:
+        self.asked: list[str] = []
+
+    async def get_part(self, node: str, slot: int, digest: str, timeout_s: float) -> list[bytes]:
+        self.asked.append(digest)
+        found = [body_of(path) for path in PATHS if digest_of(path) == digest]
+        if not found:
+            raise NeverWritten("there is no such part here")
+        return found
+
+
+class NoUploads:
+    """A list of unfinished uploads, which is empty."""
+
+    async def has_here(self, prefix: str) -> bool:
+        return False
+
+    async def page(self, prefix: str, limit: int, after: str | None, include_deleted: bool) -> Any:
+        return SimpleNamespace(items=(), next_after=None)
+
+
+@dataclass
+class Node:
+    """A node with two disks. For each path, it has a head and the part that this refers to."""
+
+    store: Store
+    parts: PartStore
+    layout: Dealt
+    disk: BadSectors
+    clock: Clock = field(default_factory=Clock)
+    other: Other = field(default_factory=Other)
+    not_archived: set[str] = field(default_factory=set)
+
+    def __post_init__(self) -> None:
+        self.uploads = Uploads("n1", self.parts, cast(Peers, self.other), timing=Timing(), object_bytes_max=1 << 30)
+        topology, lister = seen_by("n1", GROUP, SLOTS), cast(Lister, NoUploads())
+        self.collector = GarbageCollector(
+            topology,
+            self.store,
+            self.parts,
+            self.uploads,
+            lister,
+            clock=self.clock,
+            grace_s=GRACE_S,
+            evicts=False,
+        )
+        self.scrubber = Scrubber(
+            topology, self.store, self.parts, self.uploads, clock=self.clock, bytes_per_s=PART_BYTES
+        )
+        self.evictor = Evictor(
+            topology,
+            self.store,
+            self.parts,
+            lister,
+            Remembering(),
+            clock=self.clock,
+            above_bytes=1,
+            is_held=self.is_held,
+        )
+
+    async def is_held(self, path: str, head: Head) -> bool:
+        return path not in self.not_archived
+
+    def file_of(self, path: str) -> Path:
+        return self.layout.parts(slot_of(path, SLOTS)) / digest_of(path)
+
+    async def write(self, path: str) -> None:
+        """Accept a head that refers to the part of this path."""
+        named = msgspec.structs.replace(head(1, None), parts=(PartRef(digest_of(path), len(body_of(path))),))
+        accept = partial(on_accept, request=Accept(path, Ballot(1, "n1"), named, NO_BALLOT))
+        await self.store.apply(path, slot_of(path, SLOTS), accept, recover=lambda _: accept(VIRGIN))
+
+    def there(self) -> set[str]:
+        """The paths whose parts are on the disks."""
+        return {path for path in PATHS if self.file_of(path).exists()}
+
+    async def collect(self) -> None:
+        """Two looks, between which the grace period passes."""
+        await self.collector.look()
+        await self.clock.sleep(2 * GRACE_S)
+        await self.collector.look()
+
+
+@asynccontextmanager
+async def running(directory: Path, named: Sequence[str] = PATHS) -> AsyncIterator[Node]:
+    """A node with the parts of all paths, and heads of those in `named`."""
+    opened = Opened(places(directory, "a", "b"))
+    async with opened as store:
+        layout, disk = Dealt(opened.directories), BadSectors()
+        node = Node(store, PartStore(layout, disk), layout, disk)
+        for path in PATHS:
+            await node.parts.put(slot_of(path, SLOTS), digest_of(path), [body_of(path)])
+        for path in named:
+            await node.write(path)
+        yield node
+        await node.parts.close()
+
+
+def of_disk(node: Node, name: str) -> set[str]:
+    """The paths of the disk in this directory."""
+    return {path for path in PATHS if f"/{name}/" in str(node.file_of(path))}
+
+
+async def fail(node: Node, disk: int, path: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Take a disk out of service, by a write to one of its paths."""
+    break_disk(node.store, disk, monkeypatch)
+    with pytest.raises(AmberioError):
+        await node.store.apply(path, slot_of(path, SLOTS), partial(on_accept, request=_newer(path)))
+
+
+def _newer(path: str) -> Accept:
+    return Accept(path, Ballot(2, "n1"), head(2), NO_BALLOT)
+
+
+def test_a_scrub_restores_parts_on_bad_sectors_and_goes_on_to_the_end(tmp_path: Path) -> None:
+    async def story() -> None:
+        async with running(tmp_path) as node:
+            bad = sorted(PATHS)[::3]
+            node.disk.unreadable |= {node.file_of(path) for path in bad}
+            began_s = node.clock.monotonic_s()
+            await node.scrubber.scrub()
+            total = node.scrubber.total
+            assert (total.passes, total.rotten, total.repaired) == (1, len(bad), len(bad))
+            assert total.parts == len(PATHS) - len(bad), "the others were checked, too"
+            for path in PATHS:
+                assert await node.parts.get(slot_of(path, SLOTS), digest_of(path)) == body_of(path)
+            assert sorted(node.other.asked) == sorted(map(digest_of, bad))
+            assert node.clock.monotonic_s() - began_s >= len(bad), "a failing disk does not flood other nodes"
+
+    asyncio.run(story())
+
+
+def test_what_only_a_failed_disk_knows_is_no_garbage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def story() -> None:
+        async with running(tmp_path, named=PATHS[::2]) as node:
+            kept, lost = of_disk(node, "a"), of_disk(node, "b")
+            await fail(node, 2, min(lost), monkeypatch)
+            await node.collect()
+            assert node.there() == lost | (kept & set(PATHS[::2]))
+
+    asyncio.run(story())
+
+
+def test_a_disk_that_fails_during_a_look_loses_no_parts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def story() -> None:
+        async with running(tmp_path) as node:
+            names = node.parts.names
+
+            async def then_fail(slots: Sequence[int]) -> list[tuple[int, str]]:
+                found = await names(slots)
+                await fail(node, 2, min(of_disk(node, "b")), monkeypatch)
+                return found
+
+            monkeypatch.setattr(node.parts, "names", then_fail)
+            await node.collector.look()
+            monkeypatch.setattr(node.parts, "names", names)
+            await node.clock.sleep(2 * GRACE_S)
+            await node.collect()
+            assert node.there() == set(PATHS)
+
+    asyncio.run(story())
+
+
+def test_a_directory_that_cannot_be_listed_keeps_no_task_from_the_others(tmp_path: Path) -> None:
+    async def story() -> None:
+        async with running(tmp_path, named=PATHS[::2]) as node:
+            directory = node.file_of(PATHS[1]).parent
+            node.disk.unreadable.add(directory)
+            hidden = {path for path in PATHS if node.file_of(path).parent == directory}
+            await node.scrubber.scrub()
+            assert (node.scrubber.total.passes, node.scrubber.total.parts) == (1, len(PATHS) - len(hidden))
+            await node.evictor.look()
+            (size_bytes,) = [family.samples[0].value for family in node.evictor.collect()][:1]
+            assert size_bytes == sum(len(body_of(path)) for path in PATHS if path not in hidden)
+            await node.collect()
+            assert node.there() == hidden | set(PATHS[::2])
+
+    asyncio.run(story())
+
+
+def test_parts_that_a_rotten_row_may_name_stay_until_the_object_is_written_anew_and_all_others_are_collected(
+    tmp_path: Path,
+) -> None:
+    async def story() -> None:
+        named, rotten = PATHS[::2], PATHS[0]
+        async with running(tmp_path, named):
+            pass
+        for disk in ("a", "b"):
+            rot(tmp_path / disk, "head = x'c1'", rotten)
+        async with running(tmp_path, named=()) as node:
+            slot = slot_of(rotten, SLOTS)
+            await node.parts.put(slot, digest_of("another"), [body_of("another")])
+            await node.collect()
+            assert node.there() == set(named)
+            assert set(await node.parts.names([slot])) == {(slot, digest_of(path)) for path in (rotten, "another")}
+            assert unreadable(node) == 1
+            assert_moved(node.collector, metrics.GC_SLOTS_UNREADABLE)
+            await node.write(rotten)
+            await node.collect()
+            assert set(await node.parts.names([slot])) == {(slot, digest_of(rotten))}
+            assert unreadable(node) == 0
+
+    asyncio.run(story())
+
+
+def unreadable(node: Node) -> float:
+    """The slots whose parts are all kept, as the metrics of the garbage collector have it."""
+    (family,) = (family for family in node.collector.collect() if family.name == "amberio_gc_slots_unreadable")
+    return family.samples[0].value
+
+
+def test_an_archived_part_that_a_rotten_row_may_name_is_not_evicted_and_all_others_are(tmp_path: Path) -> None:
+    async def story() -> None:
+        rotten, slot = PATHS[0], slot_of(PATHS[0], SLOTS)
+        beside = next(path for path in map("q/{}".format, count()) if slot_of(path, SLOTS) == slot)
+        async with running(tmp_path) as node:
+            await node.parts.put(slot, digest_of(beside), [body_of(beside)])
+            await node.write(beside)
+            for path in (*PATHS, beside):
+                await node.store.apply(path, slot_of(path, SLOTS), _archived)
+        for disk in ("a", "b"):
+            rot(tmp_path / disk, "head = x'c1'", rotten)
+        async with running(tmp_path, named=()) as node:
+            await node.evictor.look()
+            assert node.there() == {rotten}
+            assert node.file_of(beside).exists()
+
+    asyncio.run(story())
+
+
+def test_a_part_that_is_named_again_while_it_is_collected_stays_whatever_the_evictor_does(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def story() -> None:
+        path = PATHS[0]
+        async with running(tmp_path, named=PATHS[1:]) as node:
+            discard = node.parts.discard
+
+            async def after_a_write(slot: int, digest: str) -> bool:
+                node.parts.hold(slot, [digest])
+                await node.write(path)
+                node.parts.release(slot, [digest])
+                await node.evictor.look()
+                return await discard(slot, digest)
+
+            monkeypatch.setattr(node.parts, "discard", after_a_write)
+            await node.collect()
+            assert (await node.store.read(path)).head is not None
+            assert path in node.there()
+
+    asyncio.run(story())
+
+
+def test_bodies_that_the_archive_turns_out_not_to_have_stay_and_do_not_hold_up_the_others(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def story() -> None:
+        monkeypatch.setattr(evictor, "UNCONFIRMED_MAX", 1)
+        monkeypatch.setattr(evictor, "PARTS_AT_ONCE", 1)
+        async with running(tmp_path) as node:
+            for path in PATHS:
+                await node.store.apply(path, slot_of(path, SLOTS), _archived)
+                node.parts.uses.used((slot_of(path, SLOTS), digest_of(path)))
+            node.not_archived = set(PATHS[:2])
+            for _ in range(3):
+                await node.evictor.look()
+            assert node.there() == node.not_archived
+
+    asyncio.run(story())
+
+
+def test_an_evictor_that_can_free_nothing_rests_for_longer_than_it_has_looked(tmp_path: Path) -> None:
+    async def story() -> None:
+        async with running(tmp_path) as node:
+            took_s = []
+            for rest_s in (0.0, 0.0, evictor.REST_MOST_S):
+                await node.clock.sleep(rest_s)
+                began_s = node.clock.monotonic_s()
+                await node.evictor.look_if_stored()
+                took_s.append(node.clock.monotonic_s() - began_s)
+            assert [each > 0 for each in took_s] == [True, False, True] and node.there() == set(PATHS)
+
+    asyncio.run(story())
+
+
+def test_eviction_reaches_every_part_if_one_pass_cannot_hold_them_all(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def story() -> None:
+        monkeypatch.setattr(evictor, "FILES_MAX", 2)
+        monkeypatch.setattr(evictor, "SLOTS_AT_ONCE", 1)
+        by_slot = sorted(PATHS, key=lambda path: slot_of(path, SLOTS))
+        async with running(tmp_path) as node:
+            for path in by_slot[4:]:
+                await node.store.apply(path, slot_of(path, SLOTS), _archived)
+            for _ in PATHS:
+                await node.evictor.look()
+            assert node.there() == set(by_slot[:4])
+            assert next(node.evictor.collect()).samples[0].value == sum(len(body_of(path)) for path in by_slot[:4])
+
+    asyncio.run(story())
+
+
+def _archived(register: Register) -> Step:
+    return Step(msgspec.structs.replace(register, archived=register.generation, is_settled=True), True, None)

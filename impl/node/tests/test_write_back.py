@@ -1,0 +1,173 @@
+"""Shipping and settling go on after failures: they wait neither long after the reason has gone, nor for other paths."""
+
+import asyncio
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from impl.archive.settings import ArchiveSettings
+from impl.errors import AmberioError, ArchiveRefused, ArchiveThrottled, ArchiveUnavailable, DiskFull, NoQuorum
+from impl.model import Unshipped
+from impl.node.cache import write_back as archiving
+from impl.node.tests.test_records import SLOT, UNSHIPPED, Others, archivist, run
+from impl.protocol.tiering import on_confirm, on_settle
+from impl.storage.store import RegisterStore
+from impl.storage.tests.rig import accepting
+
+
+class Here(Others):
+    """A node that has to ship, with a disk that is full until `full_s`; `tried_s` records the attempts."""
+
+    def __init__(self, full_s: float) -> None:
+        super().__init__(UNSHIPPED)
+        self.tried_s: list[float] = []
+        self._full_s = full_s
+
+    def first_live(self, nodes: object) -> str:
+        return "n1"
+
+    async def ship(self, path: str, may_send: bool) -> None:
+        self.tried_s.append(self.now_s)
+        if self.now_s < self._full_s:
+            raise DiskFull("the disk is full")
+
+    async def refused(self, path: str, generation: int, error: Exception) -> bool:
+        return False
+
+    def shipped(self, path: str) -> None:
+        return None
+
+
+def test_a_path_waits_after_a_full_disk_no_longer_than_that_was_full(tmp_path: Path) -> None:
+    async def story(store: RegisterStore) -> None:
+        for full_s in (1.0, 5.0, 20.0):
+            here = Here(full_s)
+            ships = archivist(store, here, here)
+            while not here.tried_s or here.tried_s[-1] < full_s:
+                await ships.ship_due()
+                while ships._shipping:  # noqa: ASYNC110 # the story's time is bounded
+                    await asyncio.sleep(0)
+                here.now_s += 0.25
+            assert here.tried_s[-1] <= 2 * full_s + 1
+            assert len(here.tried_s) < 10, "it leaves the disk alone"
+
+    run(tmp_path, story)
+
+
+def test_under_steady_writes_a_pass_ends_and_the_lag_is_that_of_what_still_waits(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(archiving, "PAGE_MAX", 2)
+
+    async def story(store: RegisterStore) -> None:
+        here = Here(0.0)
+        ships, oldest_ms = archivist(store, here, here), [0]
+
+        async def endless(after: tuple[int, str], limit: int) -> list[Unshipped]:
+            """With each page, two writes have been shipped and two have come."""
+            oldest_ms[0] += limit if limit > 1 else 0
+            assert oldest_ms[0] < 100, "the pass does not end"
+            first_ms = max(after[0] + 1, oldest_ms[0])
+            return [Unshipped(at_ms, f"p{at_ms}", SLOT, 1) for at_ms in range(first_ms, first_ms + limit)]
+
+        monkeypatch.setattr(store, "unshipped", endless)
+        await ships.ship_due()
+        await ships.close()
+        assert ships._oldest_ms == oldest_ms[0] > 2
+
+    run(tmp_path, story)
+
+
+def test_shipping_goes_on_after_objects_were_overwritten_that_are_older_than_their_mode(tmp_path: Path) -> None:
+    async def story(store: RegisterStore) -> None:
+        store.backlog.lose(2 * archiving.PAGE_MAX, 0, 0)  # each is subtracted, and was never added
+        here = Here(0.0)
+        ships = archivist(store, here, here)
+        await ships.ship_due()
+        await asyncio.gather(*ships._shipping.values())
+        assert here.tried_s
+
+    run(tmp_path, story)
+
+
+LIFE_S = ArchiveSettings().request_life_s
+
+
+class Settles(Others):
+    """A node whose archive holds everything, but for the paths in `errors`, of which it reports these errors."""
+
+    def __init__(self, store: RegisterStore, errors: dict[str, Exception]) -> None:
+        super().__init__(UNSHIPPED)
+        self.errors = errors
+        self.looked_at: list[str] = []
+        self._store = store
+
+    async def settle(self, path: str, archived: int, waited_s: float) -> bool:
+        self.looked_at.append(path)
+        if path in self.errors:
+            raise self.errors[path]
+        settle = partial(on_settle, path=path, generation=archived, waited_s=waited_s, request_life_s=LIFE_S, cause="")
+        return (await self._store.apply(path, SLOT, settle)).taken
+
+
+async def archive(store: RegisterStore, *paths: str) -> None:
+    """Write a second generation of each path, and record that the archive holds it."""
+    for path in paths:
+        await store.apply(path, SLOT, accepting(path, 2))
+        await store.apply(path, SLOT, partial(on_confirm, path=path, generation=2, by="told", cause=""))
+
+
+async def unsettled(store: RegisterStore) -> list[str]:
+    return [path for path, _ in await store.unsettled("", 100)]
+
+
+@pytest.mark.parametrize("error", [ArchiveRefused("access denied"), NoQuorum("two are down"), ValueError("a bug")])
+def test_a_path_that_cannot_be_settled_keeps_no_other_from_it(tmp_path: Path, error: Exception) -> None:
+    async def story(store: RegisterStore) -> None:
+        await archive(store, "a", "b", "c")
+        here = Settles(store, {"a": error})
+        settles = archivist(store, here, here)
+        await settles.settle_due()
+        assert not here.looked_at, "an older request may still arrive"
+        here.now_s += LIFE_S
+        await settles.settle_due()
+        assert await unsettled(store) == ["a"]
+        here.errors.clear()
+        await settles.settle_due()
+        assert await unsettled(store) == []
+
+    run(tmp_path, story)
+
+
+@pytest.mark.parametrize("error", [ArchiveUnavailable("no answer"), ArchiveThrottled("slow down")])
+def test_an_archive_in_trouble_is_not_asked_about_the_other_paths(tmp_path: Path, error: AmberioError) -> None:
+    async def story(store: RegisterStore) -> None:
+        await archive(store, "a", "b", "c")
+        here = Settles(store, {"a": error})
+        settles = archivist(store, here, here)
+        await settles.settle_due()
+        here.now_s += LIFE_S
+        with pytest.raises(type(error)):
+            await settles.settle_due()
+        assert here.looked_at == ["a"]
+
+    run(tmp_path, story)
+
+
+def test_however_many_paths_are_to_be_settled_few_wait_at_once_and_all_are(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(archiving, "SETTLING_MAX", 2)
+
+    async def story(store: RegisterStore) -> None:
+        await archive(store, *"abcde")
+        here = Settles(store, {})
+        settles = archivist(store, here, here)
+        while await unsettled(store):
+            await settles.settle_due()
+            assert len(settles._confirmed_since) <= 2
+            here.now_s += LIFE_S
+        assert here.looked_at == [*"abcde"]
+
+    run(tmp_path, story)

@@ -1,0 +1,126 @@
+"""Reaches real targets: webhooks and S3 stores by HTTP, and files. See `impl/services/jobs/delivery.py`."""
+
+import asyncio
+import hashlib
+import os
+import ssl
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import aclosing
+from functools import cache, cached_property
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from impl.config.rules import Target
+from impl.environment import RealDisk
+from impl.errors import TargetUnavailable
+from impl.services.jobs.delivery import Body, Reply
+
+if TYPE_CHECKING:
+    from tornado.httpclient import AsyncHTTPClient
+
+CONNECT_S: Final = 5.0
+ANSWER_S: Final = 30.0
+BYTES_PER_S_MIN: Final = 64 * 1024
+"""A request has ANSWER_S, and the time that its body takes at this rate."""
+SMALL_BYTES: Final = 64 * 1024
+"""A larger body is sent only once the store has accepted the headers."""
+REPLY_BYTES_MAX: Final = 1024 * 1024
+REQUESTS_MAX: Final = 256
+
+
+class RealCourier:
+    """Follows no redirects: only the operator chooses addresses. Libraries are loaded when a target is first used."""
+
+    def __init__(self) -> None:
+        self._appending = asyncio.Lock()
+
+    async def notify(self, target: Target, message: bytes) -> None:
+        """See `Courier`."""
+        if target.kind == "file" and target.path is not None:
+            async with self._appending:
+                return await asyncio.to_thread(_append, target.path, message)
+        token = {"authorization": f"Bearer {target.token}"} if target.token else {}
+        headers = {"content-type": "application/json", **token}
+        reply = await self._send(target, "POST", target.url, headers, Body.of(message))
+        if not 200 <= reply.status < 300:
+            raise TargetUnavailable(f"the webhook {target.name} answers {reply.status}")
+
+    async def request(self, target: Target, method: str, url: str, headers: Mapping[str, str], body: Body) -> Reply:
+        """See `Courier`. The body is read twice, so that the signature covers it and the store checks it."""
+        digest = hashlib.sha256()
+        async with aclosing(body.pieces()) as pieces:
+            async for piece in pieces:
+                await asyncio.to_thread(digest.update, piece)
+        url = target.url.rstrip("/") + url
+        return await self._send(target, method, url, _signed(target, method, url, headers, digest.hexdigest()), body)
+
+    @cached_property
+    def _client(self) -> "AsyncHTTPClient":
+        from tornado.httpclient import AsyncHTTPClient
+
+        return AsyncHTTPClient(force_instance=True, max_clients=REQUESTS_MAX, max_body_size=REPLY_BYTES_MAX)
+
+    async def _send(self, target: Target, method: str, url: str, headers: Mapping[str, str], body: Body) -> Reply:
+        from tornado.httpclient import HTTPClientError
+
+        async def produce(write: Callable[[bytes], Awaitable[None]]) -> None:
+            async with aclosing(body.pieces()) as pieces:
+                async for piece in pieces:
+                    await write(bytes(piece))
+
+        try:
+            answer = await self._client.fetch(
+                url,
+                method=method,
+                headers={**headers, "content-length": str(body.size_bytes)},
+                body_producer=None if method == "DELETE" else produce,
+                expect_100_continue=body.size_bytes > SMALL_BYTES,
+                ssl_options=_tls(target.ca_file) if url.startswith("https:") else None,
+                connect_timeout=CONNECT_S,
+                request_timeout=ANSWER_S + body.size_bytes / BYTES_PER_S_MIN,
+                follow_redirects=False,
+                decompress_response=False,
+                raise_error=False,
+            )
+        except (HTTPClientError, OSError, ValueError) as error:
+            raise TargetUnavailable(f"the target {target.name} does not answer: {error}") from error
+        return Reply(answer.code, {name.lower(): value for name, value in answer.headers.items()}, answer.body)
+
+
+def _signed(target: Target, method: str, url: str, headers: Mapping[str, str], sha256: str) -> dict[str, str]:
+    """The headers with a signature. Their values have a character for each byte, while botocore signs UTF-8."""
+    from botocore.auth import S3SigV4Auth
+    from botocore.awsrequest import AWSRequest
+    from botocore.credentials import Credentials
+
+    class OfStream(S3SigV4Auth):  # type: ignore[misc]  # botocore has no types
+        def payload(self, request: AWSRequest) -> str:
+            return sha256
+
+        def _header_value(self, value: str) -> str:
+            return b" ".join(value.encode().split()).decode()  # botocore would also fold the spaces beyond ASCII
+
+    texts = {name: value.encode("latin-1", "replace").decode(errors="replace") for name, value in headers.items()}
+    request = AWSRequest(method, url, texts | {"host": url.split("/")[2]})
+    OfStream(Credentials(target.access_key_id, target.secret_access_key), "s3", target.region).add_auth(request)
+    return {name: value.encode().decode("latin-1") for name, value in request.headers.items()}
+
+
+@cache
+def _tls(ca_file: Path | None) -> ssl.SSLContext:
+    return ssl.create_default_context(cafile=ca_file)
+
+
+def _append(file: Path, line: bytes) -> None:
+    """The file is opened each time, so that it can be rotated. A line that a crash cut short spoils no other."""
+    try:
+        with file.open("a+b") as opened:
+            size_bytes = opened.tell()
+            is_torn = size_bytes > 0 and os.pread(opened.fileno(), 1, size_bytes - 1) != b"\n"
+            opened.write(b"\n" * is_torn + line + b"\n")
+            opened.flush()
+            os.fsync(opened.fileno())
+        if not size_bytes:
+            RealDisk().keep_names(file.parent)
+    except OSError as error:
+        raise TargetUnavailable(f"cannot append to {file}: {error.strerror}") from error

@@ -1,0 +1,225 @@
+"""One node's audit log: a SQLite database of its own, so that it works without a quorum.
+
+Each kind of event has its own bound, so a flood of denials never pushes out a change. Within a kind, room is taken from
+the source with the most events: one operation of one account. While the disk takes no writes, events wait in memory and
+requests go on: a key must be revocable on a full disk. Each change is a line of the node's log then, too.
+"""
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+from typing import Annotated, Final, Literal, TypeVar, get_args
+
+import apsw
+import msgspec
+import structlog
+from prometheus_client import Metric
+from prometheus_client.registry import Collector
+
+from impl import metrics
+from impl.environment import make_directory_durably
+from impl.errors import DiskFailed
+
+Kind = Literal["change", "denial", "object"]
+Result = TypeVar("Result")
+
+WAITING_MAX: Final = 20_000
+"""Events of one kind that wait for the disk; further ones are counted as lost."""
+WAIT_S: Final = 2.0
+"""How long an answer waits for its event to be on disk."""
+PAGE_MAX: Final = 1000
+_SOURCE: Final = "json_extract(json, '$.account', '$.operation')"
+_SCHEMA: Final = f"""
+    pragma locking_mode = exclusive; pragma journal_mode = wal; pragma synchronous = full;
+    create table if not exists events (kind text, number integer, id text unique, json text, unique (kind, number));
+    create index if not exists sources on events (kind, {_SOURCE}, number);
+"""
+_INSERT: Final = f"""
+    insert or ignore into events select ?1, ifnull(max(number), 0) + 1, ?2, ?3 from events where kind = ?1
+    returning kind, {_SOURCE}
+"""
+_COUNT: Final = f"select {_SOURCE}, count(*) from events where kind = ? group by 1"
+_TRIM: Final = f"""
+    delete from events where rowid in
+    (select rowid from events where kind = ? and {_SOURCE} = ? order by number limit ?)
+"""
+_SELECT: Final = """
+    select json from events where id >= ? and id < ? and ? in ('', kind) and instr(json, ?) order by id desc limit ?
+"""
+
+log = structlog.get_logger(__name__)
+
+
+class AuditEvent(msgspec.Struct, frozen=True, kw_only=True):
+    """A request that changed something, may have (`status` 5xx), or was denied.
+
+    `principal` is "" unless the sender was authenticated; `access_key_id` is then only the key that it claimed.
+    `details` are those arguments that hold no secret. `denial` is the reference for `amberio access explain`.
+    """
+
+    time_ms: int
+    kind: Kind
+    node: str
+    request_id: str
+    operation: str
+    resource: str
+    status: int
+    error: str = ""
+    principal: str = ""
+    account: str = ""
+    access_key_id: str = ""
+    source_ip: str = ""
+    details: str = ""
+    denial: str = ""
+
+    @property
+    def id(self) -> str:
+        """Unique in the cluster, and ordered by time."""
+        return f"{self.time_ms:015}-{self.request_id}"
+
+
+class AuditQuery(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The newest `limit` events from `since_ms` on that contain the text `search`. `cursor` is from the last page."""
+
+    kind: Kind | None = None
+    search: str = ""
+    since_ms: int = 0
+    cursor: str = "~"
+    limit: Annotated[int, msgspec.Meta(ge=1, le=PAGE_MAX)] = 100
+
+    def matches(self, event: AuditEvent) -> bool:
+        """The same condition as _SELECT's."""
+        is_in_range = self.since_ms <= event.time_ms and event.id < self.cursor
+        return is_in_range and self.kind in (None, event.kind) and self.search in _json(event)
+
+
+def newest(events: Sequence[AuditEvent], limit: int) -> list[AuditEvent]:
+    """The newest of these events, each once, newest first."""
+    return sorted(set(events), key=lambda event: event.id, reverse=True)[:limit]
+
+
+class AuditLog(Collector):
+    """Records and finds events. The database is made when the first one is written."""
+
+    def __init__(self, directory: Path, events_max: int) -> None:
+        self._database = _Database(directory / "events.sqlite", events_max)
+        self._thread = ThreadPoolExecutor(1, "audit")
+        self._writing = asyncio.Lock()
+        self._waiting: dict[Kind, list[AuditEvent]] = {kind: [] for kind in get_args(Kind)}
+        self._recorded = Counter({(kind,): 0 for kind in self._waiting})
+        self._lost = 0
+        self.trouble: str | None = None
+        """Why the last write failed; None if it did not."""
+
+    def add(self, event: AuditEvent) -> None:
+        """Record an event; it is durable after the next `flush`."""
+        if len(self._waiting[event.kind]) >= WAITING_MAX:
+            self._lost += 1
+            return
+        self._waiting[event.kind].append(event)
+        self._recorded[event.kind,] += 1
+
+    async def add_durably(self, event: AuditEvent) -> None:
+        """Record an event, and wait until it is on disk, or else in the node's log. Never raises."""
+        self.add(event)
+        with suppress(TimeoutError):
+            await asyncio.wait_for(asyncio.shield(self.flush()), WAIT_S)
+            if self.trouble is None:
+                return
+        log.warning("audit event not on disk", reason=self.trouble or "slow disk", **msgspec.structs.asdict(event))
+
+    async def flush(self) -> None:
+        """Write all waiting events in one transaction. If that fails, they go on waiting, and `trouble` says why."""
+        async with self._writing:
+            events = [event for waiting in self._waiting.values() for event in waiting]
+            if not events:
+                return
+            try:
+                await self._in_thread(lambda: self._database.insert(events))
+            except DiskFailed as error:
+                self.trouble = str(error)
+                return
+            self.trouble = None
+            for kind, count in Counter(event.kind for event in events).items():
+                del self._waiting[kind][:count]
+
+    async def find(self, query: AuditQuery) -> list[AuditEvent]:
+        """The events that match, waiting ones included, newest first. Raises DiskFailed."""
+        waiting = [event for events in self._waiting.values() for event in events if query.matches(event)]
+        return newest(waiting + await self._in_thread(lambda: self._database.select(query)), query.limit)
+
+    async def close(self) -> None:
+        """Write what waits, unless the disk hangs."""
+        with suppress(TimeoutError, DiskFailed):
+            async with asyncio.timeout(WAIT_S):
+                await self.flush()
+                await self._in_thread(self._database.close)
+        self._thread.shutdown(wait=False)
+
+    def collect(self) -> Iterator[Metric]:
+        """The metrics of the audit log."""
+        yield metrics.AUDIT_EVENTS.by(self._recorded)
+        yield metrics.AUDIT_LOST.of(self._lost)
+
+    async def _in_thread(self, work: Callable[[], Result]) -> Result:
+        try:
+            return await asyncio.get_running_loop().run_in_executor(self._thread, work)
+        except (apsw.Error, OSError, msgspec.DecodeError) as error:
+            raise DiskFailed(f"the audit log {self._database.file} cannot be used: {error}") from None
+
+
+class _Database:
+    """All calls block, and come from one thread."""
+
+    def __init__(self, file: Path, events_max: int) -> None:
+        self.file = file
+        self._events_max = events_max
+        self._connection: apsw.Connection | None = None
+        self._counts: dict[Kind, Counter[str]] = {}
+
+    def insert(self, events: Sequence[AuditEvent]) -> None:
+        counts, self._counts = self._counts, {}  # counted anew if the transaction fails
+        with self._opened() as connection:
+            for kind in {event.kind for event in events} - counts.keys():
+                counts[kind] = Counter(dict(connection.execute(_COUNT, (kind,))))
+            for kind, source in connection.executemany(_INSERT, ((one.kind, one.id, _json(one)) for one in events)):
+                counts[kind][source] += 1
+            for kind, by_source in counts.items():
+                self._trim(kind, by_source)
+        self._counts = counts
+
+    def select(self, query: AuditQuery) -> list[AuditEvent]:
+        if not self.file.exists():
+            return []
+        bound = (f"{query.since_ms:015}", query.cursor, query.kind or "", query.search, query.limit)
+        return [msgspec.json.decode(text, type=AuditEvent) for (text,) in self._opened().execute(_SELECT, bound)]
+
+    def close(self) -> None:
+        if self._connection is not None:
+            self._connection.close()
+
+    def _trim(self, kind: Kind, by_source: Counter[str]) -> None:
+        while (excess := by_source.total() - self._events_max) > 0:
+            ((source, count),) = by_source.most_common(1)
+            dropped = min(excess, count // 10 + 1)  # then another source may be the largest
+            self._opened().execute(_TRIM, (kind, source, dropped))
+            by_source[source] -= dropped
+
+    def _opened(self) -> apsw.Connection:
+        if self._connection is None:
+            make_directory_durably(self.file.parent)
+            connection = apsw.Connection(str(self.file))
+            try:
+                connection.execute(_SCHEMA).fetchall()
+            except apsw.Error:
+                connection.close()
+                raise
+            self._connection = connection
+        return self._connection
+
+
+def _json(event: AuditEvent) -> str:
+    return msgspec.json.encode(event).decode()

@@ -1,0 +1,109 @@
+"""A stopped node's disks as one ZIP file, and back (docs/operate/backup.md). ZIP has a checksum of each file, and an index."""
+
+import os
+import shutil
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import BinaryIO, Final
+from zipfile import BadZipFile, ZipFile
+
+from impl.config.settings import NodeSettings
+from impl.environment import RealDisk
+from impl.errors import ConfigError
+from impl.storage.engines import ENGINES
+from impl.storage.layout import LOCK, STRIPING, Lock
+
+STAGING: Final = "restoring"
+_PLACES: Final = frozenset(kind.place for kind in ENGINES.values() if kind.is_durable)
+_NO_DATA: Final = frozenset({LOCK, STAGING, "lost+found"})
+
+OnFile = Callable[[int], None]
+"""Called with the size in bytes of each file that was copied."""
+
+
+@contextmanager
+def new_file(file: Path) -> Iterator[BinaryIO]:
+    """Write a file that gets its name only once it is whole and on disk. Raises ConfigError if it exists, OSError."""
+    if file.exists():
+        raise ConfigError(f"{file} exists already; give another name")
+    temporary = file.with_name(f"{file.name}.{os.getpid()}.tmp")
+    try:
+        with temporary.open("xb") as opened:
+            yield opened
+            opened.flush()
+            os.fsync(opened.fileno())
+        temporary.rename(file)
+        RealDisk().keep_names(file.absolute().parent)
+    finally:
+        temporary.unlink(missing_ok=True)
+
+
+def back_up(node: NodeSettings, file: Path, on_file: OnFile) -> None:
+    """Write the backup. Raises ConfigError if the node runs or has no data, and OSError."""
+    for disk in node.disks:
+        if not any((disk.path / place).exists() for place in _PLACES):
+            raise ConfigError(f"{disk.path} has no data; run this on the machine of {node.node_id}")
+        if file.resolve().is_relative_to(disk.path.resolve()):
+            raise ConfigError(f"{file} is within {disk.path}; write the backup elsewhere")
+    with _locked(node), new_file(file) as opened, ZipFile(opened, "w", strict_timestamps=False) as backup:
+        backup.comment = _label(node)
+        for number, disk in enumerate(node.disks):
+            for each in (each for top in _content(disk.path) for each in (top, *top.rglob("*")) if each.is_file()):
+                backup.write(each, f"{number}/{each.relative_to(disk.path)}")
+                on_file(each.stat().st_size)
+
+
+def has_stripes(node: NodeSettings) -> bool:
+    """Has the node ever had to do with erasure coding? Then its copy fits only those that others make at that time."""
+    # The marker is written in the background, so a node that stopped early may have shards without it.
+    return any((disk.path / STRIPING).exists() or any(disk.path.glob("slots/*/shards/*")) for disk in node.disks)
+
+
+def restore(node: NodeSettings, file: Path, on_file: OnFile) -> None:
+    """Fill empty disks from a backup; nothing is put in place unless all of it is intact. Raises ConfigError, OSError.
+
+    The database comes last: until then, the node would take the disk for an empty one.
+    """
+    with _locked(node), ExitStack() as undo:
+        for disk in node.disks:
+            if _content(disk.path):
+                raise ConfigError(f"{disk.path} is not empty; move its content aside first")
+            shutil.rmtree(disk.path / STAGING, ignore_errors=True)
+            undo.callback(shutil.rmtree, disk.path / STAGING, ignore_errors=True)
+        _unpack(node, file, on_file)
+        os.sync()
+        for number, disk in enumerate(node.disks):
+            for each in sorted((disk.path / STAGING / str(number)).iterdir(), key=lambda each: each.name in _PLACES):
+                each.rename(disk.path / each.name)
+                RealDisk().keep_names(disk.path)
+
+
+def _unpack(node: NodeSettings, file: Path, on_file: OnFile) -> None:
+    staging = {str(number): disk.path / STAGING for number, disk in enumerate(node.disks)}
+    try:
+        with ZipFile(file) as backup:
+            if backup.comment != _label(node):
+                label = backup.comment[:100].decode(errors="replace")
+                raise ConfigError(f"{file} is labelled {label!r}, not {_label(node).decode()!r}; check --node")
+            for member in backup.infolist():
+                backup.extract(member, staging[member.filename.partition("/")[0]])
+                on_file(member.file_size)
+    except (BadZipFile, KeyError, EOFError) as error:
+        raise ConfigError(f"{file} is damaged, or no backup of a node: {error}; nothing was restored") from None
+
+
+def _content(directory: Path) -> list[Path]:
+    return [each for each in directory.iterdir() if each.name not in _NO_DATA]
+
+
+def _label(node: NodeSettings) -> bytes:
+    return f"Amberio backup: node {node.node_id}, disks {len(node.disks)}".encode()
+
+
+@contextmanager
+def _locked(node: NodeSettings) -> Iterator[None]:
+    with ExitStack() as locks:
+        for disk in node.disks:
+            locks.callback(Lock(disk.path).release)
+        yield

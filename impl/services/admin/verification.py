@@ -1,0 +1,165 @@
+"""Has the checker judge a snapshot of a running cluster's traces. It runs as a program: the server never imports it."""
+
+import asyncio
+import importlib.util
+import mmap
+import os
+import sys
+from bisect import bisect_left
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from itertools import pairwise
+from pathlib import Path
+from typing import Final, Literal
+
+import msgspec
+
+from impl.errors import AmberioError, InternalError, NotYetBuilt
+from impl.services.admin.snapshot import Line, TraceSource, decode_line, take_snapshot
+from impl.storage.disk_generations import INCARNATIONS
+
+BINS: Final = 90
+REFUSALS_MAX: Final = 50
+NICENESS: Final = 15
+REPORT: Final = "report.html"
+
+
+class Refusal(msgspec.Struct):
+    """The first event of a path that the specification does not allow, and why."""
+
+    key: str
+    event: str
+    text: str
+    time_ms: int = 0
+
+
+class Verdict(msgspec.Struct, kw_only=True):
+    """The checker's verdict on `traces` paths. `reasons` say why the cluster is unchecked.
+
+    `timeline` has each node's number of events, in equal steps of time from `since_ms` to `until_ms`.
+    """
+
+    status: Literal["accepted", "refused", "unchecked"]
+    events: int = 0
+    traces: int = 0
+    refused: list[Refusal] = []
+    reasons: list[str] = []
+    coverage: dict[str, dict[str, int]] = {}
+    since_ms: int = 0
+    until_ms: int = 0
+    timeline: dict[str, list[int]] = {}
+
+
+async def verify(
+    source: TraceSource, run: Path, since_ms: int, on_stage: Callable[[str], None], bytes_max: float
+) -> Verdict:
+    """Judge the whole history of each path that was used since `since_ms`. Leaves traces and REPORT in `run`."""
+    try:
+        if importlib.util.find_spec("checker") is None:
+            raise NotYetBuilt("this installation has no checker; run `amberio verify` where pip has installed Amberio")
+        on_stage("copying the traces")
+        (run / "traces").mkdir(parents=True)
+        await take_snapshot(source, run / "traces", bytes_max)
+        files = [_TraceFile(file) for file in sorted((run / "traces").iterdir())]
+        on_stage("replaying them in TLC")
+        began_ms = min(file.line_at(0).time_ms for file in files)
+        members = await asyncio.to_thread(_ever_members, run)
+        verdict = await _check(run, members, began_ms, since_ms)
+        _add_timeline(verdict, files, max(began_ms, since_ms))
+    except (AmberioError, OSError, msgspec.DecodeError) as error:
+        return Verdict(status="unchecked", reasons=[str(error)])
+    if verdict.status != "accepted" and (removed := _untraced(members, files)):
+        verdict.status = "unchecked"
+        verdict.reasons.append(
+            f"there is no trace of {', '.join(removed)}, which may explain all this; copy the trace directory of each "
+            "node that was removed, and name it in `amberio verify --removed DIR`"
+        )
+    if verdict.status == "refused" and (missing := _missing(files)):
+        verdict.status = "unchecked"
+        verdict.reasons.append(
+            f"there is no trace of {', '.join(missing)}, which may explain the refusals; tracing must be on from a "
+            "cluster's first start, and all trace files must be kept"
+        )
+    return verdict
+
+
+def _ever_members(run: Path) -> set[str]:
+    """The nodes of all epochs; none if the membership has never changed."""
+    found: set[str] = set()
+    for file in (run / "traces").iterdir():
+        with file.open("rb") as lines:
+            for entered in (msgspec.json.decode(line) for line in lines if b'"event":"Enter"' in line):
+                found.update(entered["founders"], entered["serving"])
+    return found
+
+
+async def _check(run: Path, members: set[str], began_ms: int, since_ms: int) -> Verdict:
+    manifest = "spec/moves/manifest.toml" if members else "spec/register.toml"
+    described = {"id": "cluster", "manifest": manifest, "nodes": sorted(members), "traces_only": True}
+    (run / "run.json").write_bytes(msgspec.json.encode(described | {"epoch_ms_at_zero_us": began_ms}))
+    command = (sys.executable, "-m", "checker", "verify", ".", "--json", "--jvms=1", f"--since-ms={since_ms}")
+    pipe = asyncio.subprocess.PIPE
+    process = await asyncio.create_subprocess_exec(*command, cwd=run, stdout=pipe, stderr=pipe)
+    try:
+        os.setpriority(os.PRIO_PROCESS, process.pid, max(NICENESS, os.getpriority(os.PRIO_PROCESS, 0)))
+        printed, complaint = await process.communicate()
+    finally:
+        with suppress(ProcessLookupError):
+            process.terminate()
+    if not printed:
+        raise InternalError(f"the checker ended with code {process.returncode}: {complaint[-500:].decode('latin-1')}")
+    verdict = msgspec.json.decode(printed, type=Verdict)
+    del verdict.refused[REFUSALS_MAX:]
+    return verdict
+
+
+class _TraceFile:
+    """Finds events by bisection, as a node must not spend its time on reading all of them."""
+
+    def __init__(self, file: Path) -> None:
+        self.name = file.stem
+        self.node, _, incarnation = file.stem.partition(".")
+        self.incarnation = int(incarnation)
+        with file.open("rb") as opened:
+            self._content = mmap.mmap(opened.fileno(), 0, access=mmap.ACCESS_READ)
+        self._offsets = range(len(self._content))
+        self.last = self.line_at(self._offsets[-1])
+
+    def line_at(self, offset: int) -> Line:
+        return decode_line(self._content[self._content.rfind(b"\n", 0, offset) + 1 : self._content.find(b"\n", offset)])
+
+    def cites(self, node: str) -> bool:
+        """Does it name an event of this node?"""
+        return self._content.find(f'"{node}.'.encode(), 0) >= 0
+
+    def count_before(self, time_ms: int) -> int:
+        offset = bisect_left(self._offsets, time_ms, key=lambda at: self.line_at(at).time_ms)
+        return self.line_at(offset - 1).seq if offset else 0
+
+    def time_of(self, seq: int) -> int:
+        return self.line_at(bisect_left(self._offsets, seq, key=lambda at: self.line_at(at).seq)).time_ms
+
+
+def _add_timeline(verdict: Verdict, files: Sequence[_TraceFile], since_ms: int) -> None:
+    verdict.since_ms, verdict.until_ms = since_ms, max(since_ms, *(file.last.time_ms for file in files)) + 1
+    edges_ms = [since_ms + (verdict.until_ms - since_ms) * step // BINS for step in range(BINS + 1)]
+    for file in (file for file in files if file.last.time_ms >= since_ms):
+        counts = verdict.timeline.setdefault(file.node, [0] * BINS)
+        for step, (before, after) in enumerate(pairwise(map(file.count_before, edges_ms))):
+            counts[step] += after - before
+    by_name = {file.name: file for file in files}
+    for refusal in verdict.refused:
+        name, _, seq = refusal.event.rpartition(".")
+        refusal.time_ms = by_name[name].time_of(int(seq))
+
+
+def _untraced(members: set[str], files: Sequence[_TraceFile]) -> list[str]:
+    """The members that have taken part and have no trace. One that never started must not excuse a refusal."""
+    absent = members - {file.node for file in files}
+    return sorted(node for node in absent if any(file.cites(node) for file in files))
+
+
+def _missing(files: Sequence[_TraceFile]) -> list[str]:
+    """The incarnations that have no trace, though the next one of the same life has."""
+    earlier = {f"{file.node}.{file.incarnation - 1}" for file in files if file.incarnation % INCARNATIONS > 1}
+    return sorted(earlier - {file.name for file in files})

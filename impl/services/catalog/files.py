@@ -1,0 +1,153 @@
+"""The only way in which the catalog and Delta Sharing reach objects: with somebody's rights, below one directory.
+
+Clients write the metadata, manifests and logs in which locations are found, so every location is checked when used.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from dataclasses import dataclass, replace
+from typing import Final
+
+from impl.access.bucket import Bucket
+from impl.access.credentials import Identity
+from impl.api.deletes import delete_current
+from impl.api.guard import BucketGuard
+from impl.api.http.body import WholeBody
+from impl.api.iceberg.errors import CatalogError, Forbidden, NoSuchFile
+from impl.api.quotas import Quotas
+from impl.api.walking import walk
+from impl.api.writers import Writers
+from impl.environment import Random
+from impl.model import INLINE_BODY_BYTES_MAX, PATH_BYTES_MAX, Head
+from impl.protocol.change import NO_CONDITION, Condition
+from impl.request_scope import LISTING_BYTES, reserve
+from impl.services.catalog.entries import is_within
+from impl.services.encryption.envelope import Method
+from impl.services.encryption.service import Encryption
+from impl.services.encryption.streams import Content
+from impl.services.outbox.entries import Origin
+
+SCHEME: Final = "s3://"
+METADATA_BYTES_MAX: Final = 32 * 1024 * 1024
+LISTED_BYTES: Final = 128
+"""The memory of an entry of a listing, beside its location."""
+
+
+@dataclass(frozen=True)
+class Objects:
+    """What it takes to read and write objects by the rules of their bucket."""
+
+    writers: Writers
+    encryption: Encryption
+    buckets: BucketGuard
+    quotas: Quotas
+    random: Random
+
+
+@dataclass(frozen=True)
+class Files:
+    """The objects below `directory`, an s3:// URL, as `identity` may use them. `may` takes an action and a key.
+
+    All methods raise Forbidden for any other object.
+    """
+
+    objects: Objects
+    bucket: Bucket
+    directory: str
+    identity: Identity
+    may: Callable[[str, str], bool]
+
+    def at(self, directory: str) -> "Files":
+        """The same rights, for another directory or a single file."""
+        return replace(self, directory=directory)
+
+    def may_all(self, action: str) -> bool:
+        """Is this allowed for the directory as such? A policy may still deny it for some objects."""
+        return self.may(action, key_of(self.bucket, f"{self.directory}/"))
+
+    def require(self, action: str, location: str) -> str:
+        """The path of an object, if this may be done to it."""
+        if not is_within(location, self.directory):
+            raise Forbidden(f"{location[:200]} is outside {self.directory}, the only place that the server uses for it")
+        key = key_of(self.bucket, location)
+        if not self.may(action, key):
+            raise Forbidden(f"{action} on {location} is not allowed")
+        return f"{self.bucket.name}/{key}"
+
+    async def open(self, location: str) -> tuple[Head, Content]:
+        """An object's head and plaintext. Raises NoSuchFile."""
+        path = self.require("s3:GetObject", location)
+        head = await self.objects.writers.node.head(path)
+        if head is None or head.deleted:
+            raise NoSuchFile(f"Location does not exist: {location}")
+        await self.objects.buckets.require_same(self.bucket)
+        return head, await self.objects.encryption.content(path, head)
+
+    async def read(self, location: str) -> bytes:
+        """A metadata file, as a document of the request. Raises NoSuchFile, and CatalogError if it is too large."""
+        head, content = await self.open(location)
+        check_size(location, head.size_bytes, METADATA_BYTES_MAX)
+        await reserve("result", head.size_bytes)
+        return await content.read(0, head.size_bytes)
+
+    async def write(self, location: str, body: bytes, source: Method | None) -> None:
+        """Write an object, unless there is one already. `source` is as for `Encryption.store_in`."""
+        await asyncio.create_task(self._write(location, body, source))  # a quota has one reservation for each task
+
+    async def _write(self, location: str, body: bytes, source: Method | None) -> None:
+        path, bucket, objects = self.require("s3:PutObject", location), self.bucket, self.objects
+        inline_bytes_max = 0 if bucket.is_versioned else INLINE_BODY_BYTES_MAX
+        await objects.quotas.reserve(bucket, path, len(body))
+        stored, sealed = await objects.encryption.store_in(bucket, path, WholeBody(body), inline_bytes_max, source)
+        await objects.buckets.require_same(bucket)
+        written = await objects.writers.into(bucket, self._origin).write(
+            path,
+            stored,
+            condition=Condition("absent"),
+            write_id=None,
+            content_type="application/json" if location.endswith(".json") else "application/octet-stream",
+            attributes=sealed,
+            versioned=bucket.is_versioned,
+        )
+        await objects.buckets.settle(bucket, path, written, objects.random.token())
+
+    async def delete(self, location: str) -> None:
+        """Delete an object, as S3 would."""
+        path, node = self.require("s3:DeleteObject", location), self.objects.writers.into(self.bucket, self._origin)
+        await self.objects.buckets.require_same(self.bucket)
+        await delete_current(node, self.bucket, path, condition=NO_CONDITION, write_id=None)
+
+    async def listed(self) -> AsyncIterator[tuple[str, Head]]:
+        """The locations and heads of all objects in the directory."""
+        async for path, head in walk(self.objects.writers.node, self.require("s3:GetObject", f"{self.directory}/")):
+            yield SCHEME + path, head
+
+    async def times_ms(self) -> dict[str, int]:
+        """When each object in the directory was written, by location. Raises DocumentTooLarge if there are too many."""
+        times, size_bytes = {}, 0
+        await reserve("listing", LISTING_BYTES)
+        async for location, head in self.listed():
+            size_bytes += len(location) + LISTED_BYTES
+            await reserve(self.directory, size_bytes)
+            times[location] = head.updated_at_ms
+        return times
+
+    @property
+    def _origin(self) -> Origin:
+        return Origin("iceberg", account=self.identity.owner)
+
+
+def check_size(location: str, size_bytes: int, bytes_max: int) -> None:
+    """Raises CatalogError if a file is too large to be read whole."""
+    if size_bytes > bytes_max:
+        raise CatalogError(f"{location} has {size_bytes} bytes; the server reads at most {bytes_max}")
+
+
+def key_of(bucket: Bucket, location: str) -> str:
+    """The key of a location. Raises CatalogError unless it is in this bucket."""
+    start = f"{SCHEME}{bucket.name}/"
+    if not location.startswith(start) or location == start:
+        raise CatalogError(f"{location[:200]!r} is not in the bucket of this warehouse; use a location below {start}")
+    if len(location.encode()) > PATH_BYTES_MAX or "\0" in location:
+        raise CatalogError(f"{location[:200]!r} contains NUL, or has more than {PATH_BYTES_MAX} bytes")
+    return location.removeprefix(start)

@@ -1,0 +1,298 @@
+"""Checks a node's master keys against the canary, and rotates them. Spec: KeyRotation.
+
+A rotation seals every data key and credential anew; bodies stay as they are. Its only state is in the canary, so any
+node can resume it, and several may run it at once.
+
+A key is retired only after a pass over all stores (impl/api/stores.py) in which every path, and its copy in the
+archive, was found not to need it. A path that fails is named and retried, and does not hold up the others.
+"""
+
+import asyncio
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+from itertools import islice, product
+from typing import Final
+
+import structlog
+from msgspec.structs import replace
+from prometheus_client import Metric
+from prometheus_client.registry import Collector
+
+from impl import metrics
+from impl.api.stores import require_complete
+from impl.background import BackgroundTask
+from impl.environment import Clock
+from impl.errors import (
+    AmberioError,
+    BadSeal,
+    Conflict,
+    InvalidArgument,
+    KeyUnavailable,
+    NoQuorum,
+    NoSuchMasterKey,
+    NotArchived,
+    NotReady,
+    Overloaded,
+)
+from impl.keys.cluster_keys import Canary, ClusterKeys, State, Use
+from impl.keys.master import MasterKeys, key_ids_in
+from impl.model import ENVELOPE, SYSTEM_START, Attributes, Head, head_of
+from impl.node.interface import ObjectNode
+from impl.protocol.change import Condition
+from impl.services.encryption.envelope import envelope_of
+from impl.services.encryption.sealed import PREFIXES, sealed_in, walk_sealed
+from impl.services.encryption.service import key_name
+from impl.services.outbox.registers import Outboxes
+
+PAGE: Final = 256
+TRIES_MAX: Final = 16
+AGAIN_S: Final = 2.0
+BLOCKED_AGAIN_S: Final = 30.0
+FAILURES_MAX: Final = 2
+"""After so many attempts in a row have failed, the reasons are reported, and the next come BLOCKED_AGAIN_S apart."""
+FAILED_PATHS_MAX: Final = 1000
+"""If more paths fail, the whole pass is repeated instead of only those."""
+NAMED_MAX: Final = 20
+IMPORT_RECORDED: Final = SYSTEM_START + "import-keys"
+"""A register that exists once the canary has the keys of all imported objects."""
+
+log = structlog.get_logger(__name__)
+
+
+@dataclass
+class _Pass:
+    """The progress of retiring some keys.
+
+    `left` has each store and prefix that is not finished, with the last path that is. `failed` has the error of each
+    store and path that may still need a key; it lacks some if it `has_overflowed`.
+    """
+
+    key_ids: Collection[str]
+    left: dict[tuple[ObjectNode, str], str | None]
+    failed: dict[tuple[ObjectNode, str], str] = field(default_factory=dict)
+    has_overflowed: bool = False
+
+
+class Rotation(Collector):
+    """`task` reads the canary at the start, after a reload, and on request. `grace_s` outlasts any write."""
+
+    def __init__(
+        self, node: ObjectNode, keys: ClusterKeys, clock: Clock, grace_s: float, outboxes: Outboxes | None = None
+    ) -> None:
+        self._outboxes = outboxes or Outboxes(node)
+        self.keys = keys
+        self.task = BackgroundTask("master keys", self.look, self._rest, rests_first=False)
+        self.resealed = 0
+        self._node = node
+        self._clock = clock
+        self._grace_s = grace_s
+        self._requested = asyncio.Event()
+        self._is_done = False
+        self._missing = 0
+        self._pass: _Pass | None = None
+        self._failures = 0
+        self._obstacles: list[str] = []
+
+    @property
+    def obstacles(self) -> list[str]:
+        """Why this node cannot finish a rotation; empty while it makes progress."""
+        return self._obstacles if self._failures >= FAILURES_MAX else []
+
+    def problems(self) -> Iterator[str]:
+        """What is wrong with this node's keys, for the health of the cluster."""
+        if self._missing:
+            yield f"{self._missing} master keys are missing; see `amberio encryption status`"
+        if self.obstacles:
+            yield "a rotation of master keys cannot finish; see `amberio encryption status`"
+
+    def take_over(self, keys: MasterKeys) -> None:
+        """Use the keys of a reloaded configuration, and check them."""
+        self.keys.keys = keys
+        self._requested.set()
+
+    async def begin(self) -> None:
+        """Start to retire all but the first version of each key (spec: Begin). Raises KeyUnavailable."""
+        ours = self.keys.keys
+        older = {key_id: key.name for key_id, key in ours.by_id.items() if key is not ours.current[key.name]}
+
+        def retiring(canary: Canary) -> Canary:
+            self.keys.require(canary)
+            for name in older.values():
+                canary = self.keys.recorded(canary, ours.current[name])
+            canary = {key_id: Use(name) for key_id, name in older.items()} | canary  # imported objects may need them
+            return _moved(canary, [key_id for key_id in older if canary[key_id].state != "retired"], "retiring")
+
+        await self.keys.change_canary(retiring)
+        self._failures = 0
+        self._requested.set()
+
+    async def abandon(self, key_id: str) -> None:
+        """Stop waiting for a lost key; what it sealed stays unreadable. Raises InvalidArgument if it is not missing."""
+        if key_id not in self.keys.missing(await self.keys.canary()):
+            raise InvalidArgument(f"{key_id[:80]!r} is not the id of a missing key; see `amberio encryption status`")
+        await self.keys.change_canary(lambda canary: _moved(canary, (key_id,), "abandoned"))
+        self._requested.set()
+
+    async def renewed(self, path: str, head: Head) -> Head:
+        """An earlier head of a path, as the rotations since would have left it. Raises KeyUnavailable, BadSeal."""
+        key_ids = [key_id for key_id, use in (await self.keys.canary()).items() if use.state != "active"]
+        versions = []
+        for version in head.versions:
+            old = _sealed_by(key_ids, path, version.attributes)
+            new = {name: await self.keys.resealed(value) for name, value in old}
+            attributes = tuple((name, new.get(name, value)) for name, value in version.attributes)
+            versions.append(replace(version, attributes=attributes))
+        return head_of(head.generation, tuple(versions), head.recent, head.updated_at_ms)
+
+    async def look(self) -> None:
+        """Report missing keys; otherwise, finish the rotation that is under way, if any."""
+        self._is_done = False
+        self._requested.clear()
+        if self._node.no_quorum() is not None:
+            return
+        try:
+            is_import_recorded = await self._record_imported()
+            canary = await self.keys.canary()
+            self._missing = len(self.keys.missing(canary))
+            self.keys.require(canary)
+        except (NoQuorum, NotReady):
+            return  # the usual state of a cluster that is starting
+        except KeyUnavailable as error:
+            log.error("master keys missing", text=str(error))
+        else:
+            await self._attempt([key_id for key_id, use in canary.items() if use.state == "retiring"])
+        self._is_done = is_import_recorded and not 0 < self._failures < FAILURES_MAX
+
+    def collect(self) -> Iterator[Metric]:
+        """The metrics of the master keys."""
+        yield metrics.MASTER_KEYS_MISSING.of(self._missing)
+        yield metrics.RESEALED.of(self.resealed)
+
+    async def _rest(self) -> None:
+        if not self._is_done:
+            await self._clock.sleep(AGAIN_S)
+            return
+        with suppress(TimeoutError):
+            async with asyncio.timeout(BLOCKED_AGAIN_S if self._failures or self._missing else None):
+                await self._requested.wait()
+
+    async def _record_imported(self) -> bool:
+        """Add the keys of imported objects to the canary, or they would count as unused. False during the import."""
+        lag = self._node.lag()
+        if lag is not None and not lag.is_import_done:
+            return False
+        if lag is not None and lag.imported and await self._node.head(IMPORT_RECORDED) is None:
+            used: Canary = {}
+            async for _, name, value in walk_sealed(self._node):
+                with suppress(BadSeal, NoSuchMasterKey):  # no key opens such an envelope
+                    if envelope := envelope_of(((name, value),)):
+                        used |= dict.fromkeys(key_ids_in(name, value), Use(key_name(envelope.method.key_id)))
+            await self.keys.change_canary(lambda canary: used | canary)
+            await self._node.put(IMPORT_RECORDED, b"", condition=Condition("absent"), write_id=None, content_type="")
+        return True
+
+    async def _attempt(self, key_ids: Collection[str]) -> None:
+        try:
+            self._obstacles = await self._retire(key_ids) if key_ids else []
+        except AmberioError as error:
+            self._obstacles = [str(error)]
+        self._failures = self._failures + 1 if self._obstacles else 0
+        if self._obstacles:
+            log.warning("master keys not retired yet", reason=self._obstacles[0])
+
+    async def _retire(self, key_ids: Collection[str]) -> list[str]:
+        """Spec: Start, then Read and Reseal for each path, then Finish. Returns a line for paths that prevent that."""
+        await require_complete(self._node)
+        work = self._pass
+        if work is None or work.key_ids != key_ids or (work.has_overflowed and not work.left):
+            await self._clock.sleep(self._grace_s)
+            work = self._pass = _Pass(key_ids, dict.fromkeys(product(self._node.stores(), PREFIXES)))
+        for store, path in list(work.failed):
+            await self._try_path(work, store, path)
+        while work.left:
+            await self._reseal_page(work, *next(iter(work.left)))
+        lines = [f"{path!r}: {error}" for (_, path), error in islice(work.failed.items(), NAMED_MAX)]
+        if work.has_overflowed or len(work.failed) > NAMED_MAX:
+            lines.append("more paths have failed; the node's log names them (`not resealed`)")
+        if not lines:
+            await self._node.await_log_shipped()
+            now_ms = self._node.quorum_time().latest_ms
+            await self.keys.change_canary(lambda canary: _moved(canary, key_ids, "retired", now_ms))
+            log.info("master keys retired", key_ids=", ".join(key_ids))
+        return lines
+
+    async def _reseal_page(self, work: _Pass, store: ObjectNode, prefix: str) -> None:
+        page = await store.list(prefix, PAGE, work.left[store, prefix], True, with_older=True)
+        for path, head in page.items:
+            # under any key: the archive's copy of a head that is resealed already may not be
+            if any(sealed_in(path, version.attributes) for version in head.versions):
+                await self._try_path(work, store, path)
+        work.left[store, prefix] = page.next_after
+        if page.next_after is None:
+            del work.left[store, prefix]
+
+    async def _try_path(self, work: _Pass, store: ObjectNode, path: str) -> None:
+        """Reseal a path, or note why that failed. Raises the error instead if all other paths would meet it, too."""
+        try:
+            await self._reseal_path(store, path, work.key_ids)
+        except AmberioError as error:
+            if self._node.no_quorum() or ((lag := self._node.lag()) and lag.trouble):
+                raise
+            log.warning("not resealed", path=path, reason=str(error))
+            if len(work.failed) < FAILED_PATHS_MAX:
+                work.failed[store, path] = str(error)
+            else:
+                work.has_overflowed = True
+        else:
+            work.failed.pop((store, path), None)
+
+    async def _reseal_path(self, store: ObjectNode, path: str, key_ids: Collection[str]) -> None:
+        if (head := await store.head(path)) is None:
+            return
+        for version in head.versions:
+            if _sealed_by(key_ids, path, version.attributes):
+                if head.older:  # many amends would push an unconfirmed change out of the head's recent writes
+                    await self._outboxes.update(path)
+                with suppress(NotArchived):  # it is written, and what the archive has is checked next
+                    await self._reseal(store, path, version.id, key_ids)
+        if await _is_needed_by_archive(store, path, key_ids):
+            await store.rearchive(path)
+            if await _is_needed_by_archive(store, path, key_ids):
+                raise Conflict("its copy in the archive still needs the key; write the object again, or delete it")
+
+    async def _reseal(self, store: ObjectNode, path: str, version_id: int, key_ids: Collection[str]) -> None:
+        for _ in range(TRIES_MAX):
+            head = await store.head(path)
+            version = None if head is None else head.at(version_id)
+            if version is None or not (old := _sealed_by(key_ids, path, version.attributes)):
+                return
+            try:
+                new = {name: await self.keys.resealed(value) for name, value in old}
+            except BadSeal as error:
+                log.error("not resealed", path=path, reason=str(error))  # no key opens it, so it needs none
+                return
+            written = await store.amend(
+                path,
+                condition=Condition("generation_is", generation=version.generation),
+                write_id=None,
+                version=version_id,
+                attributes=tuple((name, new.get(name, value)) for name, value in version.attributes),
+            )
+            if written.outcome != "refused":
+                self.resealed += 1
+                return
+        raise Overloaded(f"{path!r} is written too often for its key to be rotated")
+
+
+async def _is_needed_by_archive(store: ObjectNode, path: str, key_ids: Collection[str]) -> bool:
+    return not key_ids_in(ENVELOPE, await store.archived_envelope(path)).isdisjoint(key_ids)
+
+
+def _sealed_by(key_ids: Collection[str], path: str, attributes: Attributes) -> Attributes:
+    """The attributes that need one of these keys."""
+    return tuple(pair for pair in sealed_in(path, attributes) if not key_ids_in(*pair).isdisjoint(key_ids))
+
+
+def _moved(canary: Canary, key_ids: Collection[str], state: State, retired_ms: int = 0) -> Canary:
+    return canary | {key_id: Use(canary[key_id].name, state, retired_ms) for key_id in key_ids}

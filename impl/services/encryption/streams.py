@@ -1,0 +1,103 @@
+"""Encrypts a body while it arrives, and decrypts one while it is sent. Memory does not grow with its size."""
+
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing
+from typing import NamedTuple, cast
+
+from impl.errors import BadSeal
+from impl.model import Head
+from impl.node.interface import BodySource, Node
+from impl.services.encryption import frames
+from impl.services.encryption.envelope import DataKey
+
+Pieces = AsyncGenerator[bytes | memoryview, None]
+
+
+class Encrypting:
+    """One segment of ciphertext, with the interface of a request body. `plaintext_bytes` counts what it has read."""
+
+    def __init__(self, source: BodySource, key: DataKey, segment: int, first_nonce: int) -> None:
+        self.size_bytes = None if source.size_bytes is None else frames.stored_bytes(source.size_bytes)
+        self.plaintext_bytes = 0
+        self._source = source
+        self._cipher = key.cipher
+        self._segment = segment
+        self._first_nonce = first_nonce
+        self._position = 0
+        self._pending = bytearray()
+        self._has_ended = False
+
+    async def read(self) -> bytes:
+        """The next frames; b"" at the end. Raises what the source does."""
+        pending = self._pending
+        while len(pending) < frames.FRAME_BYTES and not self._has_ended:
+            piece = await self._source.read()
+            self._has_ended = not piece
+            self.plaintext_bytes += len(piece)
+            pending += piece
+        ready = len(pending) if self._has_ended else len(pending) - len(pending) % frames.FRAME_BYTES
+        self._pending, view = pending[ready:], memoryview(pending)
+        return b"".join([self._frame(view[at : at + frames.FRAME_BYTES]) for at in range(0, ready, frames.FRAME_BYTES)])
+
+    def _frame(self, plaintext: memoryview) -> bytes:
+        self._position += 1
+        return frames.encrypt(self._cipher, self._first_nonce, self._segment, self._position - 1, plaintext)
+
+
+class Content(NamedTuple):
+    """The bytes of one version as clients see them. `key` is None if it is not encrypted."""
+
+    node: Node
+    path: str
+    head: Head
+    key: DataKey | None
+
+    def pieces(self, start: int, end: int) -> Pieces:
+        """The bytes [start, end). Raises what the node does, and BadSeal instead of yielding an altered byte."""
+        if start == end:
+            return _one(b"")
+        return self._stored(start, end) if self.key is None else self._decrypted(self.key, start, end)
+
+    async def read(self, start: int, end: int) -> bytes:
+        """The same at once, for a range that fits in memory."""
+        return b"".join([piece async for piece in self.pieces(start, end)])
+
+    async def for_answer(self, start: int, end: int) -> bytes | AsyncIterator[bytes | memoryview]:
+        """The same as the body of an answer. The first piece is read now, so that an early error gets its status."""
+        if self.head.body is not None:
+            return await self.read(start, end)
+        pieces = self.pieces(start, end)
+        return _after(await anext(pieces), pieces)
+
+    def _stored(self, start: int, end: int) -> Pieces:
+        if self.head.body is not None:
+            return _one(self.head.body[start:end])
+        return cast(Pieces, self.node.body(self.path, self.head, start, end))
+
+    async def _decrypted(self, key: DataKey, start: int, end: int) -> Pieces:
+        layout = key.envelope.layout
+        if key.envelope.size_bytes != self.head.size_bytes:
+            raise BadSeal(f"the envelope of {self.path!r} is that of a body of another size")
+        first, last = next(frames.covering(layout, start, end)), next(frames.covering(layout, end - 1, end))
+        pending = memoryview(b"")
+        async with aclosing(self._stored(first.stored_start, last.stored_end)) as stored:
+            for frame in frames.covering(layout, start, end):
+                size_bytes = frame.stored_end - frame.stored_start
+                while len(pending) < size_bytes:
+                    if (piece := await anext(stored, None)) is None:
+                        raise BadSeal(f"the encrypted body of {self.path!r} ends early")
+                    pending = memoryview(b"".join((pending, piece)) if pending else piece)
+                plaintext = frames.decrypt(key.cipher, frame, pending[:size_bytes])
+                pending = pending[size_bytes:]
+                yield plaintext[max(start - frame.start, 0) : end - frame.start]
+
+
+async def _one(body: bytes) -> Pieces:
+    yield body
+
+
+async def _after(first: bytes | memoryview, rest: Pieces) -> Pieces:
+    async with aclosing(rest):
+        yield first
+        async for piece in rest:
+            yield piece

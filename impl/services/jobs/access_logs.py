@@ -1,0 +1,161 @@
+"""Collects the records of requests to buckets that ask for it, and writes them as objects.
+
+As in S3, this is best effort: records wait in memory, so a node that is killed loses some. None is written twice.
+"""
+
+import asyncio
+import hashlib
+from collections import Counter, defaultdict
+from collections.abc import Callable
+from contextlib import suppress
+from datetime import UTC, datetime
+from typing import Final, NamedTuple
+
+import structlog
+from msgspec.structs import replace
+
+from impl.access.acl import LOG_SERVICE
+from impl.access.arns import resource_of
+from impl.access.authorizer import Authorizer
+from impl.access.bucket import Bucket
+from impl.access.credentials import Identity
+from impl.access.policy_conditions import BACKGROUND, RequestProperties
+from impl.access.principal import of_service
+from impl.api.http.body import WholeBody
+from impl.api.http.exchange import Request
+from impl.api.s3.bucket.buckets import Buckets
+from impl.api.s3.wire.errors import AccessDenied
+from impl.api.s3.wire.names import Target
+from impl.environment import Clock
+from impl.errors import AmberioError
+from impl.protocol.change import Condition
+from impl.services.encryption.service import Encryption
+from impl.services.jobs.log_records import Served, record
+from impl.services.outbox.entries import Origin
+from impl.services.rules.access_logs import LoggingEnabled
+from impl.services.rules.elements import DAY_MS
+
+BUFFER_BYTES_MAX: Final = 32 * 1024 * 1024
+"""An account's records are dropped once it holds more of this than is still free."""
+FLUSH_BYTES: Final = 4 * 1024 * 1024
+"""So many new records are written without waiting."""
+
+log = structlog.get_logger(__name__)
+
+
+class _Stream(NamedTuple):
+    """What the records of one log share."""
+
+    owner: str
+    bucket: str
+    source: str
+    to: LoggingEnabled
+    day: int
+
+
+class AccessLogs:
+    """The access logs of one node. `records` counts those written and those dropped."""
+
+    def __init__(
+        self, buckets: Buckets, encryption: Encryption, clock: Clock, target_of: Callable[[Request], Target]
+    ) -> None:
+        self._buckets = buckets
+        self._encryption = encryption
+        self._clock = clock
+        self._target_of = target_of
+        self._open: defaultdict[_Stream, bytearray] = defaultdict(bytearray)
+        self._closed: dict[str, tuple[_Stream, bytes]] = {}
+        self._held_bytes = 0
+        self._held_by_owner: Counter[str] = Counter()
+        self._new_bytes = 0
+        self._is_full = asyncio.Event()
+        self.records: Counter[tuple[str]] = Counter()
+
+    async def add(self, served: Served) -> None:
+        """Record a request if its bucket asks for that. One that was denied has not read its bucket yet."""
+        request = served.request
+        with suppress(AmberioError):  # there is no such bucket
+            about = self._target_of(request)
+            if about.bucket is not None:
+                self._add(request.bucket or await self._buckets.require(about.bucket), about.key, served)
+
+    async def rest(self) -> None:
+        """Wait until it is time to flush."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(self._buckets.writers.settings.access_logs_every_s):
+                await self._is_full.wait()
+
+    async def flush(self) -> None:
+        """Write all records. A log that cannot be written now keeps its key for the next try."""
+        self._close_all()
+        for path, (stream, body) in list(self._closed.items()):
+            outcome = "written"
+            try:
+                await asyncio.create_task(self._write(path, stream, body))  # room in a quota is reserved for a task
+            except AmberioError as error:
+                log.warning("access log not written", path=path, reason=str(error))
+                if error.status >= 500:
+                    continue
+                outcome = "dropped"
+            del self._closed[path]
+            self._held_bytes -= len(body)
+            self._held_by_owner[stream.owner] -= len(body)
+            self.records[outcome,] += body.count(b"\n")
+
+    def _add(self, bucket: Bucket, key: str | None, served: Served) -> None:
+        if (to := bucket.documents.logging) is None:
+            return
+        if self._held_by_owner[bucket.owner] > BUFFER_BYTES_MAX - self._held_bytes:
+            self.records["dropped",] += 1
+            return
+        now_ms = self._clock.now_ms()
+        line = record(bucket, key, served, now_ms, self._buckets.writers.node.node_id)
+        source = f"{bucket.owner or 'anonymous'}/{bucket.region}/{bucket.name}"
+        self._open[_Stream(bucket.owner, bucket.name, source, to, now_ms // DAY_MS)] += line
+        self._held_bytes += len(line)
+        self._held_by_owner[bucket.owner] += len(line)
+        self._new_bytes += len(line)
+        if self._new_bytes >= FLUSH_BYTES:
+            self._is_full.set()
+
+    def _close_all(self) -> None:
+        now = datetime.fromtimestamp(self._clock.now_ms() // 1000, UTC)
+        for stream, lines in self._open.items():
+            start = stream.to.key_start(stream.source, datetime.fromtimestamp(stream.day * DAY_MS // 1000, UTC), now)
+            unique = hashlib.sha256(lines).hexdigest()[:16].upper()
+            self._closed[f"{stream.to.target_bucket}/{start}{unique}"] = stream, bytes(lines)
+        self._open.clear()
+        self._new_bytes = 0
+        self._is_full.clear()
+
+    async def _write(self, path: str, stream: _Stream, body: bytes) -> None:
+        bucket = await self._buckets.require(stream.to.target_bucket)
+        if bucket.owner != stream.owner:
+            raise AccessDenied(f"the bucket {bucket.name} has another owner now")
+        self._authorize(bucket, path.partition("/")[2], stream)
+        await self._buckets.quotas.reserve(bucket, path, len(body))
+        stored, sealed = await self._encryption.store_in(bucket, path, WholeBody(body), 0)
+        written = await self._buckets.writers.into(bucket, Origin("access_log", account=stream.owner)).write(
+            path,
+            replace(stored, etag=hashlib.md5(body, usedforsecurity=False).hexdigest()),
+            condition=Condition("absent"),
+            write_id=None,
+            content_type="text/plain",
+            attributes=sealed,
+            versioned=bucket.is_versioned,
+        )
+        if written.outcome != "refused":
+            await self._buckets.guard.settle(bucket, path, written, self._buckets.writers.outboxes.new_id())
+
+    def _authorize(self, bucket: Bucket, key: str, stream: _Stream) -> None:
+        """Raises AccessDenied if the bucket's policy denies the delivery, or grants the service only other ones.
+
+        A policy need not mention the service: PutBucketLogging has checked that its caller may write there.
+        """
+        service = Identity("", LOG_SERVICE, issued=of_service(LOG_SERVICE, resource_of(stream.bucket), stream.owner))
+        parameters = {"s3:if-none-match": "*", "s3:x-amz-acl": "bucket-owner-full-control"}
+        properties = RequestProperties(self._clock.now_ms(), bucket.region, BACKGROUND, parameters=parameters)
+        authorizer = Authorizer(service, bucket, properties, may_all=False)
+        verdict = authorizer.decide("s3:PutObject", key)
+        if verdict.outcome == "explicitDeny" or (not verdict and authorizer.is_named_by_policy):
+            raise AccessDenied(f"{LOG_SERVICE} may not write to the bucket {bucket.name}: {verdict.reason}")

@@ -1,0 +1,171 @@
+"""Empties outboxes: each target gets the changes of a key at least once, and in order. Spec: Outbox.tla.
+
+An outbox falls to the first live node of its slot. If two nodes both take it, a change is only delivered twice. Each
+target has a task of its own, so that one which hangs delays no other.
+"""
+
+import asyncio
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from functools import partial
+from typing import Final
+
+import structlog
+from prometheus_client import Metric
+
+from impl import metrics
+from impl.api.s3.bucket.buckets import Buckets
+from impl.api.s3.wire.errors import NoSuchBucket
+from impl.api.stores import require_not_hidden
+from impl.api.walking import is_ours
+from impl.background import BackgroundTask
+from impl.environment import Clock
+from impl.errors import AmberioError, TargetUnavailable
+from impl.services.jobs.delivery import Courier
+from impl.services.jobs.messages import message
+from impl.services.jobs.replicator import Replicator
+from impl.services.outbox import pending
+from impl.services.outbox.entries import ABANDON_MS, Delivery, Entry, delivered, next_for
+from impl.services.outbox.registers import START, Waiting
+
+AT_ONCE: Final = 8
+"""The keys that a node delivers to one target at once. After as many failures, a bucket waits for the next pass."""
+CHANGES_MAX: Final = 200
+"""The most changes of one key in a pass, so that a busy key does not hold up the others."""
+RESTS_PER_SCAN: Final = 10
+"""A node rests this many times as long as it took to list the outboxes, up to REST_S_MAX."""
+REST_S_MAX: Final = 30.0
+UNKNOWN: Final = "unknown targets"
+
+log = structlog.get_logger(__name__)
+
+
+class _Lane:
+    """One task's next pass: paths, by target and bucket."""
+
+    def __init__(self) -> None:
+        self.paths: dict[tuple[str, str], list[str]] = {}
+        self.has_work = asyncio.Event()
+        self.passes = 0
+
+    async def rest(self) -> None:
+        await self.has_work.wait()
+        self.has_work.clear()
+
+
+class Dispatcher:
+    """Delivers what falls to one node."""
+
+    def __init__(self, buckets: Buckets, replicator: Replicator, courier: Courier, clock: Clock, region: str) -> None:
+        self._buckets = buckets
+        self._writers = buckets.writers
+        self._node = buckets.writers.node
+        self._outboxes = buckets.writers.outboxes
+        self._replicator = replicator
+        self._courier = courier
+        self._clock = clock
+        self._region = region
+        self._targets = {target.name: target for target in self._writers.settings.targets}
+        self._lanes = {name: _Lane() for name in (*self._targets, UNKNOWN)}
+        self._scan_s = 0.0
+        self._backlog: dict[str, Waiting] = {}
+        self._outcomes: Counter[tuple[str, str]] = Counter()
+
+    def tasks(self) -> Iterator[BackgroundTask]:
+        """Its tasks; none without targets."""
+        if self._targets:
+            yield BackgroundTask("outboxes", self._scan, self._rest, rests_first=True)
+            for name, lane in self._lanes.items():
+                yield BackgroundTask(f"delivery to {name}", partial(self._pass, lane), lane.rest, rests_first=True)
+
+    def collect(self) -> Iterator[Metric]:
+        """Its metrics, for Prometheus."""
+        now_ms = self._clock.now_ms()
+        backlog = (dict.fromkeys(self._targets, Waiting(0, now_ms)) | self._backlog).items()
+        yield metrics.DELIVERIES.by(self._outcomes)
+        yield metrics.UNDELIVERED.by({(name,): waiting.changes for name, waiting in backlog})
+        yield metrics.UNDELIVERED_OLDEST_SECONDS.by({(name,): (now_ms - of.since_ms) / 1000 for name, of in backlog})
+        yield metrics.REPLICATED_BYTES.by(self._replicator.sent_bytes)
+
+    async def _rest(self) -> None:
+        earned_s = min(RESTS_PER_SCAN * self._scan_s, REST_S_MAX)
+        await self._clock.sleep(max(self._writers.settings.deliver_every_s, earned_s))
+
+    async def _scan(self) -> None:
+        """Measure the cluster's backlog, and hand this node's share to the lanes."""
+        began_s = self._clock.monotonic_s()
+        by_bucket: Counter[str] = Counter()
+        backlog: dict[str, Waiting] = {}
+        ours: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
+        async for path, target, waiting in self._outboxes.waiting():
+            bucket = path.partition("/")[0]
+            by_bucket[bucket] += waiting.changes
+            total = backlog.get(target, Waiting(0, waiting.since_ms))
+            backlog[target] = Waiting(total.changes + waiting.changes, min(total.since_ms, waiting.since_ms))
+            if is_ours(self._node, START + path):
+                ours[target, bucket].append(path)
+        limit = self._writers.settings.backlog_max
+        self._writers.congested = {bucket for bucket, changes in by_bucket.items() if changes >= limit}
+        self._backlog, self._scan_s = backlog, self._clock.monotonic_s() - began_s
+        for (target, bucket), paths in ours.items():
+            lane = self._lanes.get(target, self._lanes[UNKNOWN])
+            lane.paths[target, bucket] = paths
+            lane.has_work.set()
+
+    async def _pass(self, lane: _Lane) -> None:
+        work, lane.paths = lane.paths, {}
+        lane.passes += 1
+        for (target, bucket), paths in work.items():
+            first = lane.passes * AT_ONCE % len(paths)  # or keys that always fail would starve those after them
+            queue = iter(paths[first:] + paths[:first])
+            errors = await asyncio.gather(*(self._until_failure(target, queue) for _ in range(AT_ONCE)))
+            if reason := next(filter(None, errors), None):
+                log.warning("not delivered yet", target=target, bucket=bucket, reason=reason)
+
+    async def _until_failure(self, target: str, paths: Iterator[str]) -> str | None:
+        try:
+            for path in paths:
+                await self._empty(path, target)
+        except AmberioError as error:
+            self._outcomes[target, "retried"] += 1
+            return str(error)
+        return None
+
+    async def _empty(self, path: str, target: str) -> None:
+        entries = await self._outboxes.update(path)
+        overdue_ms = self._node.quorum_time().earliest_ms - ABANDON_MS
+        for entry in [entry for entry in entries if entry.applied is None and entry.time_ms < overdue_ms]:
+            entries = await self._outboxes.abandon(path, entry)
+        for _ in range(CHANGES_MAX):
+            if (found := next_for(entries, target)) is None:
+                return
+            entry, delivery = found
+            outcome = await self._deliver(path, entry, delivery)
+            entries = await self._outboxes.update(path, partial(delivered, entry=entry, delivery=delivery))
+            self._outcomes[target, outcome] += 1
+
+    async def _deliver(self, path: str, entry: Entry, delivery: Delivery) -> str:
+        """Returns the outcome for the metrics. Raises AmberioError if it must be tried again."""
+        target, destination = self._targets.get(delivery.target), delivery.destination
+        if not await self._is_wanted(path, entry, delivery):
+            if destination is not None:
+                await self._replicator.record(path, entry, "FAILED")
+            return "dropped"
+        if target is None or not target.serves(entry.owner, replicas=destination is not None):
+            raise TargetUnavailable(f"s3.rules.targets has no {delivery.target} for the account {entry.owner!r}")
+        if destination is not None:
+            return "delivered" if await self._replicator.replicate(target, destination, path, entry) else "refused"
+        await self._courier.notify(target, message(path, entry, delivery, self._region))
+        return "delivered"
+
+    async def _is_wanted(self, path: str, entry: Entry, delivery: Delivery) -> bool:
+        """An owner gives up a backlog by removing its rules. The last events of a deleted bucket are still sent."""
+        name = path.partition("/")[0]
+        try:
+            bucket = await self._buckets.require(name)
+        except NoSuchBucket:
+            await require_not_hidden(self._node, name)
+            return delivery.target in self._targets
+        if bucket.creation_id != entry.creation_id and bucket.owner != entry.owner:
+            return False  # or it would pass for a change of the next owner's bucket, and count towards its backlog
+        return pending.is_still_wanted(bucket.documents, delivery)

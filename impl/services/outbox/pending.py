@@ -1,0 +1,72 @@
+"""Which event a change is, and which targets are owed it by the rules of its bucket. Pure."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from impl.access.bucket import Documents
+from impl.model import attribute
+from impl.protocol.events import Operation
+from impl.services.encryption.envelope import envelope_of
+from impl.services.outbox.entries import Delivery, Origin
+from impl.services.rules.elements import Subject
+from impl.services.rules.notification import Event
+from impl.services.rules.replication import STATUS, ReplicationConfiguration, ReplicationRule
+
+LIFECYCLE: Final = Origin("lifecycle", account="s3.amazonaws.com")
+"""The origin of what lifecycle rules do, with the principal that S3's events name for it."""
+
+_EVENTS: Final[dict[tuple[Operation, str], Event]] = {
+    ("put", ""): "ObjectCreated:Put",
+    ("put", "s3_post_object"): "ObjectCreated:Post",
+    ("put", "s3_copy_object"): "ObjectCreated:Copy",
+    ("put", "s3_complete_multipart_upload"): "ObjectCreated:CompleteMultipartUpload",
+    ("delete", ""): "ObjectRemoved:Delete",
+    ("delete", "lifecycle"): "LifecycleExpiration:Delete",
+    ("mark", ""): "ObjectRemoved:DeleteMarkerCreated",
+    ("mark", "lifecycle"): "LifecycleExpiration:DeleteMarkerCreated",
+    ("amend", "lifecycle"): "LifecycleTransition",
+    ("amend", "s3_put_object_tagging"): "ObjectTagging:Put",
+    ("amend", "s3_delete_object_tagging"): "ObjectTagging:Delete",
+    ("amend", "s3_put_object_acl"): "ObjectAcl:Put",
+    ("amend", "s3_put_object_retention"): "ObjectRetention:Put",
+    ("amend", "s3_put_object_legal_hold"): "ObjectLegalHold:Put",
+    ("amend", "s3_restore_object"): "ObjectRestore:Completed",
+}
+"""By what is done to the register, and by which operation; "" stands for any other."""
+
+
+def event_of(operation: Operation, origin: Origin) -> Event | None:
+    """The event of a change; None if S3 has none for it."""
+    return _EVENTS.get((operation, origin.operation)) or _EVENTS.get((operation, ""))
+
+
+def deliveries(documents: Documents, event: Event, subject: Subject) -> Iterator[Delivery]:
+    """What is owed for an event of a version."""
+    for subscription in documents.notification.subscriptions if documents.notification else ():
+        if subscription.selects(event, subject.key):
+            yield Delivery(subscription.target, subscription.id)
+    if documents.replication and (rule := _replicating(documents.replication, event, subject)):
+        yield Delivery(documents.replication.target, rule.id, rule.destination)
+
+
+def is_still_wanted(documents: Documents, delivery: Delivery) -> bool:
+    """Does the bucket still name the place that a delivery goes to?"""
+    notification, replication = documents.notification, documents.replication
+    if delivery.destination is None:
+        return notification is not None and any(each.target == delivery.target for each in notification.subscriptions)
+    if replication is None or replication.target != delivery.target:
+        return False
+    return any(rule.destination.name == delivery.destination.name for rule in replication.rule)
+
+
+def _replicating(configuration: ReplicationConfiguration, event: Event, subject: Subject) -> ReplicationRule | None:
+    """As in S3, neither the removal of a version is replicated, nor a replica. So there are no loops."""
+    rule, status = configuration.rule_for(subject), attribute(subject.attributes, STATUS)
+    if rule is None or status == "REPLICA":
+        return None
+    if event.startswith("ObjectCreated"):
+        envelope = envelope_of(subject.attributes)
+        return rule if rule.copies(envelope.method.mode if envelope else None) else None
+    if event.startswith(("ObjectTagging", "ObjectRetention", "ObjectLegalHold")):
+        return rule if status else None
+    return rule if event == "ObjectRemoved:DeleteMarkerCreated" and rule.copies_markers else None

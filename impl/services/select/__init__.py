@@ -1,0 +1,1 @@
+"""SelectObjectContent (docs/operate/select.md). A node imports only `queries` and `request`; the rest runs in a worker."""

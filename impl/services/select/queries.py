@@ -1,0 +1,80 @@
+"""The operation SelectObjectContent: streams an object through a worker process, and answers with an event stream.
+
+A client chooses both the query and the data, so neither may use the node's event loop or memory. Plaintext stays in
+sockets, and never reaches a disk.
+"""
+
+import struct
+from collections.abc import Iterator
+from importlib.util import find_spec
+from typing import Final
+from zlib import crc32
+
+from impl.api.http.exchange import Answer
+from impl.api.s3 import documents
+from impl.api.s3.call import Call
+from impl.api.s3.object.objects import Objects
+from impl.api.s3.wire.errors import InvalidQuery, NotImplementedByS3
+from impl.errors import JobLimitExceeded
+from impl.node.interface import ObjectNode
+from impl.services.encryption.streams import Content
+from impl.services.select.request import Ending, Job, SelectObjectContentRequest
+from impl.workers.pool import Workers
+
+EVENT_BYTES: Final = 256 * 1024
+_STRING: Final = 7
+"""The type of a header's value in an event."""
+
+
+class Queries:
+    """The handler of SelectObjectContent."""
+
+    def __init__(self, node: ObjectNode, objects: Objects, workers: Workers | None) -> None:
+        self._workers = workers
+        self._node = node
+        self._objects = objects
+
+    async def select(self, call: Call) -> Answer:
+        """The answer begins when the query has ended, so every error has its own status."""
+        head = await self._objects.head(call)  # first: its ACL may deny the request
+        request = await documents.read_as(call, SelectObjectContentRequest)
+        for module in ("sqlglot",) if request.input_serialization.parquet is None else ("sqlglot", "pyarrow"):
+            if find_spec(module) is None:
+                raise NotImplementedByS3(f"This server has no {module}: pip install 'amberio[select]'")
+        if self._workers is None:
+            raise NotImplementedByS3("This server has no worker processes.")
+        content = Content(self._node, call.path, head, await self._objects.keys.of(call, head))
+        try:
+            ending, records = await self._workers.run(Job(request, head.size_bytes), content)
+        except JobLimitExceeded as error:
+            raise InvalidQuery(f"The query is too large: {error}, for example with ScanRange.") from None
+        events = b"".join(_events(request, ending, records))
+        return Answer(200, (("Content-Type", "application/octet-stream"),), events, len(events))
+
+
+def _events(request: SelectObjectContentRequest, ending: Ending, records: bytes) -> Iterator[bytes]:
+    if ending.fault:
+        raise InvalidQuery(ending.fault)
+    start = 0
+    while start < len(records):  # cut after a line if there is one, as clients decode each event by itself
+        end = records.rfind(b"\n", start, start + EVENT_BYTES) + 1 or start + EVENT_BYTES
+        yield _event("Records", records[start:end], "application/octet-stream")
+        start = end
+    counts = {"Scanned": ending.scanned_bytes, "Processed": ending.processed_bytes, "Returned": len(records)}
+    details = "".join(f"<Bytes{name}>{count}</Bytes{name}>" for name, count in counts.items())
+    for kind in ("Progress", "Stats") if request.request_progress and request.request_progress.enabled else ("Stats",):
+        yield _event(kind, f"<{kind}>{details}</{kind}>".encode(), "text/xml")
+    yield _event("End", b"", "")
+
+
+def _event(kind: str, payload: bytes, content_type: str) -> bytes:
+    """One message ("Appendix: SelectObjectContent Response", S3 API Reference)."""
+    named = {b":message-type": "event", b":event-type": kind, b":content-type": content_type}
+    headers = b"".join(
+        bytes([len(name)]) + name + struct.pack(">BH", _STRING, len(value)) + value.encode()
+        for name, value in named.items()
+        if value
+    )
+    prelude = struct.pack(">II", 16 + len(headers) + len(payload), len(headers))
+    message = prelude + struct.pack(">I", crc32(prelude)) + headers + payload
+    return message + struct.pack(">I", crc32(message))

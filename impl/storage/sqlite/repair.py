@@ -1,0 +1,178 @@
+"""Rebuilds a database in which pages have rotted, from everything that can still be read. Blocking.
+
+Nothing is taken from a rotten page (pages.py), not even a row whose own checksums are right: a rotten pointer may lead
+to an older one. But each path is stored twice, in its row and in one of the indexes `objects`, `fresh_deletions` and
+`agreed`. So indexes are rebuilt from rows, and the paths of unreadable rows are known from the indexes: those registers
+are lost to this node, which recovers them from other nodes (impl/node/maintenance/recoverer.py). If neither can be read, or
+a page of another table has rotted, nobody can know what is missing, and the whole disk is lost.
+"""
+
+import shutil
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, Final
+
+import apsw
+
+from impl.storage.sqlite import pages
+from impl.storage.sqlite.rows import UNKNOWN_SLOT, lost_row
+from impl.storage.sqlite.transactions import transaction
+
+REGISTERS: Final = "registers"
+IMPORTED: Final = "imported"
+"""A table that only saves work: unreadable rows are left out."""
+BY_ROWS: Final = "SELECT CAST(path AS BLOB) FROM registers NOT INDEXED"
+BY_INDEXES: Final = (
+    "SELECT CAST(path AS BLOB) FROM registers INDEXED BY objects WHERE deletion = 0 UNION ALL "
+    "SELECT CAST(path AS BLOB) FROM registers INDEXED BY fresh_deletions WHERE deletion IN (1, 2) UNION ALL "
+    "SELECT CAST(path AS BLOB) FROM registers INDEXED BY agreed WHERE deletion IN (3, 4)"
+)
+COPIES: Final = 2
+"""How often a rebuild writes the data: to a copy, and to the log."""
+
+
+def rebuild(
+    connection: apsw.Connection,
+    file: Path,
+    vfs: str | None,
+    slot_of: Callable[[str], int] = lambda _: UNKNOWN_SLOT,
+    user_version: int | None = None,
+    keep: bool = False,
+) -> list[str]:
+    """Rewrite the whole database in one transaction; returns the paths whose registers are lost.
+
+    `user_version` is set in the same transaction. With `keep`, a copy of the old database is kept if anything is lost.
+    Raises apsw.Error, and then nothing has changed: FullError, or one that `is_damage` if nobody can know what is
+    missing.
+    """
+    with _copy(connection, file, vfs) as copy:
+        schema = [
+            (str(kind), str(name), str(sql))
+            for kind, name, sql in connection.execute("SELECT type, name, sql FROM sqlite_master WHERE sql IS NOT NULL")
+        ]
+        lost: list[str] = []
+        with transaction(copy):
+            # indexes before the rows: after them, SQLite would sort each in the system's temporary directory
+            for _, _, sql in sorted(schema, key=lambda entry: entry[0] != "table"):
+                copy.execute(sql)
+            for kind, name, _ in schema:
+                if kind == "table":
+                    lost += _take_over(_Table(connection, copy, name), slot_of)
+            copy.pragma("user_version", user_version or connection.pragma("user_version"))
+        pages.make_readable(file, vfs)  # everything else is in the copy, and SQLite reads each page that it replaces
+        with _unchecked(connection):
+            if keep and lost and vfs is None:
+                _keep(connection, file)
+            with connection.backup("main", copy, "main") as copying:  # reads the old pages too, valid or not
+                copying.step(-1)
+    return lost
+
+
+def kept(file: Path) -> Path:
+    """Where the old database is kept if something was lost."""
+    return file.with_name(f"{file.name}.rotten")
+
+
+def check_other_tables(connection: apsw.Connection) -> None:
+    """Read the small tables. Raises apsw.Error if one is unreadable, and then the disk is lost."""
+    for (name,) in connection.execute("SELECT name FROM sqlite_master WHERE type = 'table'").fetchall():
+        if name not in (REGISTERS, IMPORTED):
+            for _ in connection.execute(f"SELECT * FROM {name}"):
+                pass
+
+
+class _Table:
+    """A table in the source and in the copy. Texts are copied as bytes, as rotten ones may not be valid text."""
+
+    def __init__(self, source: apsw.Connection, copy: apsw.Connection, name: str) -> None:
+        self.name = name
+        self._source = source
+        self._copy = copy
+        columns = [(column, kind) for _, column, kind, *_ in source.execute(f"PRAGMA table_info({name})")]
+        read = ", ".join(f"CAST({column} AS BLOB)" if kind == "TEXT" else column for column, kind in columns)
+        written = ", ".join("CAST(? AS TEXT)" if kind == "TEXT" else "?" for _, kind in columns)
+        self._width = len(columns)
+        self._select = f"SELECT {read} FROM {name}"
+        self._insert = f"INSERT INTO {name} VALUES ({written})"
+
+    def copy_all(self) -> None:
+        self._copy.executemany(self._insert, self._source.execute(self._select))
+
+    def copy_each(self, paths: str, slot_of: Callable[[str], int]) -> Iterator[str]:
+        """Copy the registers whose paths this query returns; yields the paths of unreadable ones."""
+        self._copy.execute(f"DELETE FROM {self.name}")
+        find = f"{self._select} WHERE path = CAST(? AS TEXT)"
+        for (path,) in self._source.execute(paths):
+            row: tuple[Any, ...]
+            try:
+                (row,) = self._source.execute(find, (path,))
+            except apsw.Error as error:
+                if not pages.is_damage(error):
+                    raise
+                name = path.decode()
+                row = lost_row(path, slot_of(name))[: self._width]  # older formats have fewer columns
+                yield name
+            self._copy.execute(self._insert, row)
+
+
+def _take_over(table: _Table, slot_of: Callable[[str], int]) -> list[str]:
+    """Copy a table; returns the paths of lost registers."""
+    try:
+        table.copy_all()
+        return []
+    except apsw.Error as error:
+        if table.name not in (REGISTERS, IMPORTED) or not pages.is_damage(error):
+            raise
+    if table.name == IMPORTED:
+        return []
+    try:
+        return list(table.copy_each(BY_ROWS, slot_of))
+    except apsw.Error as error:
+        if not pages.is_damage(error):
+            raise
+    return list(table.copy_each(BY_INDEXES, slot_of))
+
+
+@contextmanager
+def _copy(connection: apsw.Connection, file: Path, vfs: str | None) -> Iterator[apsw.Connection]:
+    """A temporary empty database beside this one; in memory for a simulated disk."""
+    beside = file.with_name(f"{file.name}.rebuilt")
+    if vfs is None:
+        beside.unlink(missing_ok=True)
+        needed_bytes = COPIES * int(connection.pragma("page_count")) * int(connection.pragma("page_size"))
+        free_bytes = shutil.disk_usage(file.parent).free
+        if free_bytes < needed_bytes:
+            raise apsw.FullError(f"{needed_bytes} bytes are needed to write {file} anew, {free_bytes} are free")
+    copy = apsw.Connection(str(beside) if vfs is None else ":memory:")
+    try:
+        copy.reserve_bytes(reserve=pages.CHECKSUM_BYTES)
+        copy.pragma("journal_mode", "off")
+        copy.pragma("synchronous", "off")
+        # This writes the first page, from which the extension learns that there are checksums. Otherwise the pages
+        # that overflow the cache would get none, and be taken for rotten when they are read back.
+        copy.pragma("user_version", 1)
+        yield copy
+    finally:
+        copy.close(True)
+        if vfs is None:
+            beside.unlink(missing_ok=True)
+
+
+@contextmanager
+def _unchecked(connection: apsw.Connection) -> Iterator[None]:
+    connection.pragma("checksum_verification", "off")
+    try:
+        yield
+    finally:
+        connection.pragma("checksum_verification", "on")
+
+
+def _keep(connection: apsw.Connection, file: Path) -> None:
+    kept(file).unlink(missing_ok=True)
+    to = apsw.Connection(str(kept(file)))
+    try:
+        with to.backup("main", connection, "main") as copying:
+            copying.step(-1)
+    finally:
+        to.close()

@@ -1,0 +1,83 @@
+"""The commands for identities, as docs/operate/iam.md uses them, on a real node."""
+
+import json
+import re
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from botocore.exceptions import ClientError
+
+from integration.project.test_documents import ROOT
+from integration.support.amberio_command import amberio
+from integration.support.cluster import running
+from integration.support.iam_cluster import Caller, IamNodes
+from integration.support.s3_identities import outcome
+
+pytestmark = pytest.mark.gate
+PAGE = (ROOT / "docs/operate/iam.md").read_text(encoding="utf-8")
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[IamNodes]:
+    with running(cluster := IamNodes(tmp_path_factory.mktemp("iam"), 1)):
+        yield cluster
+
+
+def run(caller: Caller, line: str, code: int = 0) -> Any:
+    key, secret = caller.keys["AccessKeyId"], caller.keys["SecretAccessKey"]
+    ended = amberio(caller.nodes.ports["n1"], *shlex.split(line), key=key, secret=secret)
+    assert ended.code == code, ended
+    return ended.json if "--json" in line else ended.out + ended.err
+
+
+def test_a_user_is_set_up_explained_and_removed_as_the_manual_says(
+    nodes: IamNodes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    operator, (policy,) = nodes.operator, re.findall("(?s)```json(.*?)```", PAGE)
+    Path("home.json").write_text(policy)
+    operator.s3.create_bucket(Bucket="homes")
+    lines = re.findall("(?m)^amberio (.*)", PAGE.partition("## Why")[0])
+    ann = Caller(nodes, [run(operator, f"{line} --json") for line in lines][-1])
+    ann.s3.put_object(Bucket="homes", Key="ann/notes")
+    with pytest.raises(ClientError) as denied:
+        ann.s3.put_object(Bucket="homes", Key="bob/notes")
+    assert "no identity-based policy allows it" in run(operator, f"access explain '{denied.value}'")
+    assert "statement 2 of policy home allows" in run(operator, "access simulate s3:PutObject homes/ann/x --user ann")
+    run(operator, "access simulate s3:PutObject homes/bob/notes --user ann --context aws:SourceIp=192.0.2.7", 1)
+
+    run(operator, "roles create auditor --trust-user ann")
+    run(operator, "policies attach AmazonS3ReadOnlyAccess --role auditor")
+    Caller(nodes, run(ann, "roles assume auditor --minutes 30 --json")).s3.get_bucket_acl(Bucket="homes")
+    for _ in range(6):
+        run(operator, "policies put home home.json")
+    assert run(operator, "policies show home --json") == json.loads(policy)
+    for kind, name, part in (("users", "ann", "staff"), ("groups", "staff", "home"), ("roles", "auditor", "ReadOnly")):
+        assert name in run(operator, f"{kind} list") and part in run(operator, f"{kind} show {name}")
+        assert "DeleteConflict" in run(operator, f"{kind} delete {name}", 2)
+        run(operator, f"{kind} delete {name} --force")
+    run(operator, "policies delete home")
+    assert "home" not in run(operator, "policies list")
+    assert "InvalidClientTokenId" in run(ann, "access whoami", 2)
+
+
+def test_an_operator_manages_a_tenant_and_its_keys(nodes: IamNodes) -> None:
+    operator = nodes.operator
+    acme = Caller(nodes, run(operator, "tenants create acme --json")["AccessKey"])
+    key = acme.keys["AccessKeyId"]
+    assert key in run(acme, "keys list") and "acme" in run(operator, "tenants list")
+    assert "export AWS_SECRET_ACCESS_KEY=" in run(operator, "keys create --tenant acme")
+    for line, works in (
+        ("tenants suspend acme", False),
+        ("tenants resume acme", True),
+        (f"keys disable {key} --tenant acme", False),
+        (f"keys enable {key} --tenant acme", True),
+        (f"keys delete {key} --tenant acme", False),
+    ):
+        run(operator, line)
+        assert (outcome(acme.s3.list_buckets) == "ok") == works, line
+    run(operator, "tenants delete acme")
+    assert run(operator, "tenants list --json") == []

@@ -1,0 +1,217 @@
+"""Master keys over a cluster's life: rotated, wrong, lost, kept in Vault, and all that is left beside the archive."""
+
+import os
+import shutil
+import signal
+import subprocess
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import boto3
+import pytest
+import urllib3
+
+from impl import metrics
+from impl.tests.moved import assert_moved
+from integration.support.amberio_command import Ended, amberio
+from integration.support.cluster import running, wait_until
+from integration.support.encrypting import CUSTOMER, ENCRYPTED, WRITING, EncryptingNodes, content, read, upload
+from integration.support.packages import from_conda_forge
+from integration.support.s3_cluster import refused
+from tracegen.backends.spawning import free_ports
+
+pytestmark = pytest.mark.gate
+
+OLD, NEW = "the old master key", "the new master key"
+ROOT_KEY = '{"keys": [{"access_key_id": "AKIAROOT", "secret": "AKIAROOT-secret", "root": true}]}'
+
+
+@dataclass
+class OperatedNodes(EncryptingNodes):
+    """A cluster that is used with a root key."""
+
+    def sections(self) -> dict[str, object]:
+        sections = super().sections()
+        (self.root / "root.yaml").touch(0o600)
+        if not (self.root / "root.yaml").read_text():
+            (self.root / "root.yaml").write_text(ROOT_KEY)
+        return sections | {"s3": {**(self.s3 or {}), "credentials_file": str(self.root / "root.yaml")}}
+
+    def as_root(self, node: str = "n1") -> Any:
+        return self.client(node, "AKIAROOT", "AKIAROOT-secret")
+
+    def encryption(self, *words: str, node: str = "n1") -> Ended:
+        return amberio(self.ports[node], "encryption", *words)
+
+    def reload(self, node: str, *secrets: str) -> None:
+        self.more |= with_keys(*secrets)
+        self.config(node)
+        before = self.log(node).count('"part":"master keys"')
+        os.kill(self.pid(node), signal.SIGHUP)
+        wait_until(lambda: self.log(node).count('"part":"master keys"') > before)
+
+
+def with_keys(*secrets: str) -> dict[str, Any]:
+    keys = [{"name": name, "secret": secret} for name in ("default", "payroll") for secret in secrets]
+    return {"encryption": {"keys": keys, "rotation_grace_s": 1}}
+
+
+def at(key: str) -> dict[str, str]:
+    return {"Bucket": "secrets", "Key": key}
+
+
+@pytest.mark.deep
+def test_after_a_rotation_beside_writes_and_a_kill_nothing_needs_the_old_key(tmp_path: Path) -> None:
+    nodes = OperatedNodes(tmp_path, 3, more=with_keys(OLD, NEW))
+    with running(nodes):
+        s3, written = nodes.as_root("n2"), []
+
+        def write(count: int) -> None:
+            for number in range(count):
+                mode, body, key = ENCRYPTED[number % 3], os.urandom(9), at(f"k{number % 4}")
+                put = s3.put_object(**key, Body=body, ObjectLockLegalHoldStatus="ON", **WRITING[mode])
+                written.append((key | {"VersionId": put["VersionId"]}, mode, body, put["ETag"]))
+
+        s3.create_bucket(Bucket="secrets", ObjectLockEnabledForBucket=True)
+        write(24)
+        iam = boto3.client(
+            "iam",
+            "us-east-1",
+            endpoint_url=s3.meta.endpoint_url,
+            aws_access_key_id="AKIAROOT",
+            aws_secret_access_key="AKIAROOT-secret",
+        )
+        user = iam.create_access_key(UserName=iam.create_user(UserName="ann")["User"]["UserName"])["AccessKey"]
+        hidden = at("hidden") | {"VersionId": upload(s3, at("hidden"), "sse-s3", {1: b"below a marker"})["VersionId"]}
+        s3.delete_object(**at("hidden"))
+        begun = at("upload") | {
+            "UploadId": s3.create_multipart_upload(**at("upload"), **WRITING["sse-kms"])["UploadId"]
+        }
+        for node in ("n1", "n2"):
+            nodes.reload(node, NEW, OLD)
+        assert "retiring" in nodes.encryption("rotate", "--no-wait").out
+        with refused("ServiceUnavailable"):
+            nodes.as_root("n3").put_object(**at("stale"), Body=b"", **WRITING["sse-s3"])
+        nodes.kill("n1")
+        nodes.start("n1")
+        while "retiring" in nodes.encryption("status").out:
+            write(3)
+            time.sleep(0.05)
+        assert "retired" in nodes.encryption("rotate").out
+        assert_moved(b"".join(nodes.ask(node, "GET", "/_metrics").body for node in nodes.names), metrics.RESEALED)
+        nodes.reload("n2", NEW)
+        assert nodes.encryption("status", node="n2").code == 0
+        for version, mode, body, etag in written:
+            assert read(s3, version, mode, IfMatch=etag) == body
+        assert read(s3, hidden, "sse-s3") == b"below a marker"
+        s3.upload_part(**begun, PartNumber=1, Body=b"")
+        nodes.reload("n3", NEW)  # which has never read the account
+        assert nodes.client("n3", user["AccessKeyId"], user["SecretAccessKey"]).list_buckets()["Buckets"] == []
+
+
+def test_a_wrong_key_is_noticed_at_the_start_and_a_lost_one_can_be_abandoned(tmp_path: Path) -> None:
+    nodes = OperatedNodes(tmp_path, 1, more=with_keys(OLD), s3={"customer_keys_without_tls": False})
+    with running(nodes):
+        s3 = nodes.as_root()
+        s3.create_bucket(Bucket="secrets")
+        s3.put_object(**at("old"), Body=b"old", **WRITING["sse-s3"])
+        with refused("InvalidArgument"):
+            s3.put_object(**at("without TLS"), Body=b"", **CUSTOMER)
+        nodes.kill("n1")
+        nodes.more = with_keys(NEW)
+        nodes.start()
+        wait_until(lambda: "master keys missing" in nodes.log("n1"))
+        assert_moved(nodes.ask("n1", "GET", "/_metrics").body, metrics.MASTER_KEYS_MISSING)
+        for call in (lambda: s3.get_object(**at("old")), lambda: s3.put_object(**at("new"), **WRITING["sse-s3"])):
+            with refused("ServiceUnavailable"):
+                call()
+        status = nodes.encryption("status", "--json")
+        assert (status.code, nodes.encryption("abandon", status.json["keys"][0]["key_id"]).code) == (1, 2)
+        assert nodes.encryption("abandon", *status.json["missing"]).code == 0
+        s3.put_object(**at("new"), **WRITING["sse-s3"])
+        nodes.reload("n1", NEW, OLD)
+        assert read(s3, at("old"), "sse-s3") == b"old"
+
+
+@pytest.mark.deep
+def test_the_archive_and_the_keys_are_enough_to_read_restore_and_import(tmp_path: Path) -> None:
+    (tmp_path / "archive").mkdir()
+    archive = {"archive": {"archive_type": "directory", "directory": {"path": str(tmp_path / "archive")}}}
+    parts = {number: content(900 + number) for number in range(1, 180)}  # too many sizes for an archive's metadata
+    bodies = {"sse-s3": b"".join(parts.values()), "sse-kms": b"small", "sse-c": content(9_000_000)}
+
+    def check(nodes: OperatedNodes) -> None:
+        for mode, body in bodies.items():
+            assert read(nodes.as_root(), at(mode), mode, IfMatch=etags[mode], Range="bytes=1-") == body[1:]
+            assert nodes.ask("n1", "POST", f"/_/api/v1/archive/restore/secrets/{mode}", b"").status == 200
+            assert read(nodes.as_root(), at(mode), mode) == body
+
+    first = OperatedNodes(tmp_path / "first", 1, more=archive)
+    with running(first):
+        s3 = first.as_root()
+        s3.create_bucket(Bucket="secrets")
+        etags = {mode: s3.put_object(**at(mode), Body=bodies[mode], **WRITING[mode])["ETag"] for mode in ENCRYPTED}
+        etags["sse-s3"] = upload(s3, at("sse-s3"), "sse-s3", parts)["ETag"]
+        shutil.rmtree(first.disk("n1") / "slots")
+        check(first)
+    second = OperatedNodes(tmp_path / "second", 1, more=archive | {"init_scan": {"enabled": True}})
+    with running(second):
+        wait_until(lambda: len(second.page("n1")["items"]) == len(bodies))
+        check(second)
+
+
+@pytest.fixture
+def vault(tmp_path: Path) -> Iterator[str]:
+    """The URL of a real Vault in development mode, whose root token is `root`."""
+    address, log = f"127.0.0.1:{free_ports(1)[0]}", tmp_path / "vault.log"
+    options = ("-dev", "-dev-root-token-id=root", "-dev-no-store-token", f"-dev-listen-address={address}")
+    command = [from_conda_forge("vault"), "server", *options]
+    with (
+        log.open("wb") as out,
+        subprocess.Popen(command, stdout=out, stderr=out, env={"HOME": str(tmp_path)}) as server,
+    ):
+        try:
+            wait_until(lambda: "Root Token" in log.read_text())
+            yield f"http://{address}"
+        finally:
+            server.kill()
+
+
+@pytest.mark.deep
+def test_vault_wraps_data_keys_and_its_revocations_count_at_once(vault: str, tmp_path: Path) -> None:
+    def ask(target: str, **fields: object) -> Any:
+        answer = urllib3.request(
+            "POST", f"{vault}/v1/{target}", json=fields, headers={"X-Vault-Token": "root"}, timeout=30
+        )
+        assert answer.status < 300, answer.data
+        return answer
+
+    ask("sys/mounts/transit", type="transit")
+    ask("transit/keys/payroll")
+    ask("transit/keys/derived", derived=True)
+    policy = [f'path "transit/{path}/*" {{ capabilities = ["update"] }}' for path in ("datakey/plaintext", "decrypt")]
+    ask("sys/policies/acl/amberio", policy="\n".join(policy))
+    token = tmp_path / "token"
+    token.write_text(ask("auth/token/create", policies=["amberio"]).json()["auth"]["client_token"])
+    nodes = OperatedNodes(tmp_path, 1, more={"encryption": {"vault": {"address": vault, "token_file": str(token)}}})
+    with running(nodes):
+        s3, kms = nodes.as_root(), WRITING["sse-kms"]
+        s3.create_bucket(Bucket="secrets")
+        upload(s3, at("old"), "sse-kms", {1: b"o", 2: b"ld"})
+        ask("transit/keys/payroll/rotate")
+        s3.put_object(**at("new"), Body=b"new", **kms)
+        s3.put_object(**at("derived"), Body=b"derived", **kms | {"SSEKMSKeyId": "derived"})
+        assert [read(s3, at(key), "sse-kms") for key in ("old", "new", "derived")] == [b"old", b"new", b"derived"]
+        with refused("KMS.NotFoundException"):
+            s3.put_object(**at("other"), **kms | {"SSEKMSKeyId": "unknown"})
+        ask("transit/keys/payroll/config", min_decryption_version=2)
+        with refused("KMS.NotFoundException"):
+            s3.get_object(**at("old"))
+        ask("sys/seal")
+        for call in (lambda: s3.get_object(**at("new")), lambda: s3.put_object(**at("other"), **kms)):
+            with refused("ServiceUnavailable"):
+                call()
+        assert token.read_text() not in nodes.log("n1")

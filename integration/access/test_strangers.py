@@ -1,0 +1,203 @@
+"""Requests every URL that a node serves without the right to it: none reveals anything.
+
+The routes come from the server's own tables, so that new ones are covered automatically.
+"""
+
+import hashlib
+import json
+import re
+from collections.abc import Iterator
+from itertools import product
+from unittest.mock import MagicMock
+from urllib.parse import urlencode
+
+import pytest
+
+from impl.access.auth import Verifier
+from impl.access.credentials import KeyRing
+from impl.access.settings import MonitoringSettings, NativeSettings
+from impl.api.admin.api import SECTIONS, admin_routes
+from impl.api.admin.relay import Relay
+from impl.api.guard import Guard
+from impl.api.internal import InternalApi
+from impl.api.membership import MembershipApi
+from impl.api.native import NativeApi
+from impl.api.nodes_only import NodesOnly
+from impl.api.s3.api import PATTERN, S3Api
+from impl.api.s3.operations import ROWS
+from impl.cluster.secret import Secret
+from impl.config.settings import S3Settings
+from impl.environment import RealClock, RealRandom
+from impl.server.services import ClientApis, all_routes
+from integration.project.test_documents import ROOT
+from integration.support.closed_nodes import ClosedNodes
+from integration.support.cluster import running
+
+BUCKET, KEY = "photos", "private/cat.jpg"
+OPEN = set(product(("GET", "HEAD"), ("/_/api/v1/healthz", "/_health", "/_ready")))
+"""Requests that need no credentials."""
+OF_ANY_KEY = {("GET", "/_admin/v1/identity"), ("GET", "/"), ("PUT", f"/{BUCKET}")}
+"""Any key may ask who it is, list its buckets, and create one; this one exists already, and has another owner."""
+CONTROL = f"/v20180820/tags/arn%3Aaws%3As3%3A%3A%3A{BUCKET}"
+FORM = ("POST", f"/{BUCKET}")
+"""A form names its sender in its body, and there is none here: integration/s3/test_forms.py covers unauthorised forms."""
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClosedNodes]:
+    with running(ClosedNodes(tmp_path_factory.mktemp("closed"), 1)) as started:
+        assert isinstance(started, ClosedNodes)
+        assert started.ask_as("alice", "PUT", f"/{BUCKET}").status == 200
+        assert started.ask_as("alice", "PUT", f"/{BUCKET}/{KEY}", b"meow").status == 200
+        yield started
+
+
+def served() -> Iterator[tuple[str, str]]:
+    """A method and a URL for each operation of each API."""
+    node, clock = MagicMock(), RealClock()
+    door = NodesOnly(Secret("integration-secret"), clock, RealRandom())
+    guard = Guard(node, Verifier(KeyRing(), None), clock, NativeSettings(), MonitoringSettings(), node)
+    internal = InternalApi(node, node, door, 2048)
+    membership = MembershipApi("n1", MagicMock(), MagicMock(), MagicMock(), lambda: 0, door)
+    s3 = S3Api(node, S3Settings(), None, clock)
+    for_nodes = (*internal.routes(), *membership.routes(), *Relay(node, node).routes(door))
+    admin = admin_routes([object.__new__(section) for section in SECTIONS], MagicMock())
+    for route in all_routes(node, ClientApis(NativeApi(node), s3, guard, admin), for_nodes, ()):
+        if route.pattern != PATTERN:
+            below = re.sub(r"(?<=/)\.[*+]$", f"{BUCKET}/{KEY}", route.pattern)
+            yield from ((method, re.sub(r"\[\^/\]\+", "1", below)) for method in route.operations)
+    yield from s3_served()
+
+
+def s3_served() -> Iterator[tuple[str, str]]:
+    """The same for each operation of S3."""
+    paths = {"service": "/", "bucket": f"/{BUCKET}", "object": f"/{BUCKET}/{KEY}", "control": CONTROL}
+    for method, about, sub_resource in dict.fromkeys(row.place for row in ROWS):
+        yield method, paths[about] + (f"?{sub_resource}" if sub_resource else "")
+
+
+def routing_headers(target: str) -> dict[str, str]:
+    return {"x-amz-account-id": "alice"} if target == CONTROL else {}
+
+
+def with_query(target: str, more: dict[str, str]) -> str:
+    """The URL with these arguments, as a presigned one has what else would be headers."""
+    return f"{target}{'&' if '?' in target else '?'}{urlencode(more)}"
+
+
+def test_the_reference_lists_exactly_the_native_and_internal_routes() -> None:
+    page = (ROOT / "docs/reference/native-api.md").read_text(encoding="utf-8").replace("{path}`", f"{BUCKET}/{KEY}`")
+    listed = set(re.findall(r"`([A-Z]+) (/[^`?]+)", re.sub(r"\{\w+\}", "1", page)))
+    assert listed == {each for each in served() if each[1].startswith(("/_/api/", "/_metrics", "/internal/"))}
+
+
+@pytest.mark.parametrize("who", ["nobody", "bob"])
+def test_whatever_is_served_a_stranger_gets_nothing_of_it(nodes: ClosedNodes, who: str) -> None:
+    requests = list(dict.fromkeys(served()))
+    assert len(requests) > 60 and ("GET", f"/_/api/v1/blobs/{BUCKET}/{KEY}") in requests
+    for method, target in requests:
+        reply = nodes.ask_as(who, method, target, b"" if method in ("PUT", "POST") else None, routing_headers(target))
+        if (method, target) in OPEN or (who == "bob" and (method, target) in OF_ANY_KEY):
+            assert reply.status in (200, 409), (method, target, reply)
+        else:
+            assert reply.status == (400 if (method, target) == FORM else 403), (method, target, reply)
+        assert b"meow" not in reply.body
+    assert nodes.ask_as("alice", "GET", f"/{BUCKET}/{KEY}").body == b"meow"
+
+
+def test_what_a_node_writes_only_its_own_user_can_read(nodes: ClosedNodes) -> None:
+    assert nodes.ask_as("root", "PUT", "/_/api/v1/blobs/large", bytes(100_000)).status == 201
+    written = [*nodes.disk("n1").rglob("*"), *(nodes.root / "archive").rglob("*")]
+    assert len(written) > 5
+    assert [path for path in (nodes.disk("n1"), *written) if path.exists() and path.stat().st_mode & 0o077] == []
+
+
+def test_by_either_api_an_object_is_its_buckets_owners(nodes: ClosedNodes) -> None:
+    path = f"/_/api/v1/blobs/{BUCKET}/{KEY}"
+    assert nodes.ask_as("alice", "GET", path).body == nodes.ask_as("root", "GET", path).body == b"meow"
+    assert nodes.ask_as("alice", "PUT", f"/_/api/v1/blobs/{BUCKET}/new", b"purr").status == 201
+    assert nodes.ask_as("alice", "GET", f"/{BUCKET}/new").body == b"purr"
+    listed = nodes.ask_as("alice", "GET", f"/_/api/v1/blobs?prefix={BUCKET}/").json["items"]
+    assert [item["path"] for item in listed] == [f"{BUCKET}/new", f"{BUCKET}/{KEY}"]
+    assert nodes.ask_as("alice", "DELETE", f"/_/api/v1/blobs/{BUCKET}/new").status == 200
+
+
+def test_what_is_in_no_bucket_is_for_root_keys_only(nodes: ClosedNodes) -> None:
+    for target in ("blobs/no-bucket/a", "blobs/alone", f"blobs?prefix={BUCKET}", "blobs", "nodes", "archive"):
+        path = f"/_/api/v1/{target}"
+        assert [nodes.ask_as(who, "GET", path).status for who in ("alice", "bob", "nobody")] == [403] * 3
+        assert nodes.ask_as("root", "GET", path).status in (200, 404)
+    assert nodes.ask_as("root", "GET", "/_metrics").status == 200
+
+
+def test_every_operation_on_a_bucket_refuses_a_request_that_expects_another_owner(nodes: ClosedNodes) -> None:
+    named = {"alice": 200, hashlib.sha256(b"alice").hexdigest(): 200, "bob": 403, "111122223333": 403}
+    read = (
+        f"/{BUCKET}/{KEY}", f"/_/api/v1/blobs/{BUCKET}/{KEY}", f"/_/api/v1/blobs?prefix={BUCKET}/",
+        f"/_/api/v1/archive/index?prefix={BUCKET}/", f"/_/iceberg/v1/{BUCKET}/namespaces",
+    )  # fmt: skip
+    for owner, status in named.items():
+        for who, target in product(("alice", "root"), read):
+            expectation = {"x-amz-expected-bucket-owner": owner}
+            assert nodes.ask_as(who, "GET", target, headers=expectation).status == status, (who, target, owner)
+            assert nodes.ask_as(who, "GET", with_query(target, expectation)).status == status, (who, target, owner)
+        copied = {"x-amz-copy-source": f"/{BUCKET}/{KEY}", "x-amz-source-expected-bucket-owner": owner}
+        assert nodes.ask_as("alice", "PUT", f"/{BUCKET}/copy", b"", copied).status == status
+    expectation = {"x-amz-expected-bucket-owner": "bob"}
+    for method, target in served():
+        if (method, target) != FORM:
+            body = b"" if method in ("PUT", "POST") else None
+            reply = nodes.ask_as("root", method, target, body, expectation | routing_headers(target))
+            assert reply.status == 403, (method, target, reply)
+            reply = nodes.ask_as("root", method, with_query(target, expectation), body, routing_headers(target))
+            assert reply.status == 403, (method, target, reply)
+    assert nodes.ask_as("alice", "GET", f"/{BUCKET}/{KEY}").body == b"meow"
+
+
+def test_an_owner_is_called_by_the_accounts_name_and_never_by_a_key(nodes: ClosedNodes) -> None:
+    assert nodes.ask_as("alice", "POST", f"/{BUCKET}/large?uploads", b"").status == 200
+    for target in (
+        "/",
+        f"/{BUCKET}?acl",
+        f"/{BUCKET}/{KEY}?acl",
+        f"/{BUCKET}",
+        f"/{BUCKET}?versions",
+        f"/{BUCKET}?uploads",
+    ):
+        listing = nodes.ask_as("alice", "GET", target).body
+        assert b"<DisplayName>alice</DisplayName>" in listing and b"AKIA" not in listing, target
+
+
+def test_who_may_read_but_not_list_cannot_tell_what_is_missing(nodes: ClosedNodes) -> None:
+    objects = f"arn:aws:s3:::{BUCKET}/*"
+    allow = {"Effect": "Allow", "Principal": {"AWS": "bob"}, "Action": "s3:GetObject*", "Resource": objects}
+    assert nodes.ask_as("alice", "PUT", f"/{BUCKET}/gone", b"x").status == 200
+    assert nodes.ask_as("alice", "DELETE", f"/{BUCKET}/gone").status == 204
+    assert nodes.ask_as("alice", "PUT", f"/{BUCKET}?policy", json.dumps({"Statement": allow}).encode()).status == 204
+    try:
+        assert nodes.ask_as("bob", "HEAD", f"/{BUCKET}/{KEY}").status == 200
+        for key in ("missing", "gone", f"{KEY}?versionId=99"):
+            for method, query in (("GET", ""), ("HEAD", ""), ("GET", "tagging"), ("GET", "acl"), ("GET", "attributes")):
+                target = f"/{BUCKET}/{key}" + (f"{'&' if '?' in key else '?'}{query}" if query else "")
+                headers = {"x-amz-object-attributes": "ETag"} if query == "attributes" else {}
+                assert nodes.ask_as("bob", method, target, headers=headers).status == 403, (method, target)
+                assert nodes.ask_as("alice", method, target, headers=headers).status in (400, 404)
+    finally:
+        assert nodes.ask_as("alice", "DELETE", f"/{BUCKET}?policy").status == 204
+
+
+def test_a_policy_counts_for_the_native_api_too(nodes: ClosedNodes) -> None:
+    statement = {
+        "Effect": "Allow", "Principal": {"AWS": "bob"}, "Action": "s3:GetObject",
+        "Resource": f"arn:aws:s3:::{BUCKET}/private/*",
+    }  # fmt: skip
+    document = json.dumps({"Version": "2012-10-17", "Statement": [statement]}).encode()
+    assert nodes.ask_as("alice", "PUT", f"/{BUCKET}?policy", document).status == 204
+    try:
+        path = f"/_/api/v1/blobs/{BUCKET}/private"
+        assert nodes.ask_as("bob", "GET", f"{path}/cat.jpg").body == b"meow"
+        assert nodes.ask_as("bob", "GET", f"{path}/missing").status == 403, "who may not list cannot tell what is there"
+        assert nodes.ask_as("bob", "PUT", f"{path}/cat.jpg", b"woof").status == 403
+        assert nodes.ask_as("nobody", "GET", f"{path}/cat.jpg").status == 403
+    finally:
+        assert nodes.ask_as("alice", "DELETE", f"/{BUCKET}?policy").status == 204

@@ -1,0 +1,216 @@
+"""`amberio durability` finds out by reading: whatever kind of stored data is destroyed, its report says so."""
+
+import os
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from impl.node.membership.kinds import KINDS, Kind
+from integration.support.cluster import read_files, running, wait_until
+from integration.support.logged import Logged
+from tracegen.backends.spawning import free_ports
+
+pytestmark = pytest.mark.gate
+
+
+@dataclass
+class Everything(Logged):
+    """A cluster with every kind of data. With the engine `files`, each row is a file that a test can find."""
+
+    secret: str = "the right master key"
+
+    def sections(self) -> dict[str, object]:
+        rules = [{"prefix": "plain/archived", "mode": "write_through"}]
+        archive = {"archive_type": "directory", "directory": {"path": str(self.root / "archive")}, "mode": "none"}
+        return super().sections() | {
+            "archive": archive | {"rules": rules, "evict_above_bytes": 1},
+            "storage": {"engine": "files"},
+            "bodies": {"rules": [{"prefix": "plain/coded", "rs": {"k": 2, "m": 1}}]},
+            "encryption": {"keys": [{"name": "payroll", "secret": self.secret}]},
+        }
+
+    def write(self, path: str, body: bytes) -> None:
+        assert self.request(f"PUT /{path}", body).status == 200
+
+    def holding(self, pattern: str, marker: bytes) -> dict[Path, bytes]:
+        """The files that contain a marker."""
+        files = read_files(self.root, pattern).items()
+        return {file: content for file, content in files if marker in content and file.suffix != ".tmp"}
+
+    def report(self, *path: str) -> tuple[int, set[str]]:
+        """The exit code of `durability`, and the kinds that it does not vouch for."""
+        ended = self.amberio("durability", *path, "--json")
+        return ended.code, {kind for kind, of in ended.json["kinds"].items() if of["damaged"] or of["unchecked"]}
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Everything]:
+    log = {"backend": "server", "address": f"127.0.0.1:{free_ports(1)[0]}", "low_water_mark": "manual", "fanout": 64}
+    root = tmp_path_factory.mktemp("durability")
+    made = Everything(root, 3, replication={"total_slots": 16}, healing={"enabled": False}, settings=log)
+    with made.log_server(), running(made):
+        for bucket in ("plain", "versioned", "logged"):
+            wait_until(lambda bucket=bucket: made.request(f"PUT /{bucket}").status == 200)  # type: ignore[misc]
+        made.client().put_bucket_versioning(Bucket="versioned", VersioningConfiguration={"Status": "Enabled"})
+        yield made
+
+
+def small(nodes: Everything, path: str, marker: bytes) -> None:
+    nodes.write(path, marker)
+
+
+def large(nodes: Everything, path: str, marker: bytes) -> None:
+    nodes.write(path, marker * 4096)
+
+
+def older(nodes: Everything, path: str, marker: bytes) -> None:
+    large(nodes, path, marker)
+    nodes.request(f"DELETE /{path}")
+
+
+def evicted(nodes: Everything, path: str, marker: bytes) -> None:
+    large(nodes, path, marker)
+    wait_until(lambda: not nodes.holding(PARTS, marker))
+
+
+def uploading(nodes: Everything, path: str, marker: bytes) -> None:
+    s3, at = nodes.client(), {"Bucket": "plain", "Key": path.partition("/")[2]}
+    s3.upload_part(**at, UploadId=s3.create_multipart_upload(**at)["UploadId"], PartNumber=1, Body=marker * 4096)
+
+
+def volume(nodes: Everything, name: str, marker: bytes) -> None:
+    (nodes.root / "image").write_bytes(marker * 32768)
+    nodes.json("volumes", "import", name, nodes.root / "image")
+
+
+def tagged(nodes: Everything, bucket: str, marker: bytes) -> None:
+    nodes.client().put_bucket_tagging(Bucket=bucket, Tagging={"TagSet": [{"Key": "a", "Value": marker.decode()}]})
+
+
+def shipped(nodes: Everything, path: str, marker: bytes) -> None:
+    nodes.write(path, os.urandom(20_000) + marker)  # which compression leaves as it is
+    nodes.json("log", "release", nodes.status()["last"])
+    nodes.await_shipped()
+
+
+@contextmanager
+def replaced(files: dict[Path, bytes], by: Callable[[bytes], bytes] | None) -> Iterator[None]:
+    """Damage files, or without `by` remove them, and put them back afterwards."""
+    for file, content in files.items():
+        if by is None:
+            file.rename(file.with_name("away"))
+        else:
+            file.write_bytes(by(content))
+    try:
+        yield
+    finally:
+        for file, content in files.items():
+            if by is None:
+                file.with_name("away").rename(file)
+            else:
+                file.write_bytes(content)
+
+
+def zeros(content: bytes) -> bytes:
+    return bytes(len(content))
+
+
+def half(content: bytes) -> bytes:
+    return content[: len(content) // 2]
+
+
+class Case(NamedTuple):
+    """`store` puts a marker at `name`, which is then in so many `copies` among `files`, until they get `damage`."""
+
+    kinds: set[Kind]
+    store: Callable[[Everything, str, bytes], None]
+    name: str
+    files: str
+    copies: int
+    damage: Callable[[bytes], bytes] | None
+
+
+ROWS, PARTS, SHARDS = "disks/*/files/records/**/*", "disks/*/slots/*/parts/*", "disks/*/slots/*/shards/*.[01]"
+ARCHIVE = "archive/**/*"
+CASES = (
+    Case({"objects"}, small, "plain/inline", ROWS, 3, zeros),
+    Case({"objects"}, large, "plain/zeroed", PARTS, 3, zeros),
+    Case({"objects"}, older, "versioned/older", PARTS, 3, half),
+    Case({"shards"}, large, "plain/coded-zeroed", SHARDS, 2, zeros),
+    Case({"shards"}, large, "plain/coded-cut", SHARDS, 2, half),
+    Case({"archive"}, small, "plain/archived-inline", ARCHIVE, 1, None),
+    Case({"archive", "objects"}, evicted, "plain/archived-gone", ARCHIVE, 1, None),
+    Case({"archive", "objects"}, evicted, "plain/archived-cut", ARCHIVE, 1, half),
+    Case({"uploads"}, uploading, "plain/upload", PARTS, 3, zeros),
+    Case({"shards"}, uploading, "plain/coded-upload", SHARDS, 2, zeros),
+    Case({"volumes"}, volume, "disk", PARTS, 3, zeros),
+    Case({"system"}, tagged, "plain", ROWS, 3, zeros),
+    Case({"log"}, small, "logged/hot", "log/*", 1, None),
+    Case({"log"}, shipped, "logged/cold", ARCHIVE, 1, half),
+)
+
+
+def test_every_kind_is_reported_and_has_a_case(nodes: Everything) -> None:
+    tested = {"keys", *(kind for case in CASES for kind in case.kinds)}
+    assert set(nodes.amberio("durability", "--json").json["kinds"]) == set(KINDS) == tested
+
+
+@pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
+def test_destroyed_data_is_reported(nodes: Everything, case: Case) -> None:
+    marker = os.urandom(16).hex().encode()
+    case.store(nodes, case.name, marker)
+    wait_until(lambda: len(nodes.holding(case.files, marker)) >= case.copies and nodes.report() == (0, set()))
+    with replaced(nodes.holding(case.files, marker), case.damage):
+        code, kinds = nodes.report()
+        assert code == 1 and kinds - {"keys"} == case.kinds  # the keys of what cannot be listed are not checked
+        if case.files != ROWS and case.store not in (uploading, volume):  # a row is written again from memory
+            assert nodes.report(case.name)[0] == 1
+
+
+def test_an_object_whose_master_key_is_gone_is_reported(nodes: Everything) -> None:
+    nodes.client().put_object(Bucket="plain", Key="secret", ServerSideEncryption="aws:kms", SSEKMSKeyId="payroll")
+    for secret, expected in (("another master key", (1, {"keys"})), (nodes.secret, (0, set[str]()))):
+        nodes.secret = secret
+        nodes.config("n1")
+        nodes.json("cluster", "reload")
+        assert nodes.report() == nodes.report("plain/secret") == expected
+        nodes.wait_for("degraded" if expected[0] else "healthy")
+
+
+def test_a_prefix_is_no_object_and_is_not_called_safe(nodes: Everything) -> None:
+    assert {nodes.amberio("durability", path).code for path in ("plain/", "nothing/", "logged/nothing", "")} == {2}
+
+
+def test_heal_ships_what_the_archive_has_lost_and_a_loss_degrades_the_cluster(nodes: Everything) -> None:
+    marker = os.urandom(16).hex().encode()
+    small(nodes, "plain/archived-again", marker)
+    evicted(nodes, "plain/archived-lost", marker)
+    for file in nodes.holding(ARCHIVE, marker):
+        file.unlink()
+    assert nodes.amberio("heal").code == nodes.amberio("cluster", "status").code == 1
+    assert nodes.report("plain/archived-again") == (0, set())
+    nodes.request("DELETE /plain/archived-lost")
+    assert nodes.amberio("heal").code == 0
+    nodes.wait_for("healthy")
+
+
+def test_nothing_is_claimed_of_an_archive_that_cannot_be_read(nodes: Everything) -> None:
+    evicted(nodes, "plain/archived-unknown", os.urandom(16).hex().encode())
+    with replaced({nodes.root / "archive": b""}, None):
+        ended = nodes.amberio("durability", "plain/archived-unknown")
+    assert ended.code == 2 and "NOT CHECKED" in ended.out and "survives" not in ended.out
+
+
+def test_no_backup_of_a_volume_is_built_on_one_that_cannot_be_restored(nodes: Everything) -> None:
+    volume(nodes, "saved", b"1")
+    for day in ("monday", "tuesday"):
+        nodes.json("snapshots", "create", f"saved@{day}")
+    nodes.json("snapshots", "backup", "saved@monday", "s3://plain/saved")
+    delta = nodes.client().list_objects_v2(Bucket="plain", Prefix="saved/")["Contents"][0]["Key"]
+    nodes.request(f"DELETE /plain/{delta}")
+    ended = nodes.amberio("snapshots", "backup", "saved@tuesday", "s3://plain/saved", "--since", "monday")
+    assert ended.code == 2 and delta in ended.err

@@ -1,0 +1,47 @@
+"""The table of metrics in `impl/metrics.py` has exactly the families that a node serves, and tests move each."""
+
+import ast
+import re
+from dataclasses import dataclass
+from pathlib import Path
+
+from impl import metrics
+from impl.metrics import FAMILIES
+from integration.support.cluster import Nodes, running
+from integration.support.packages import ROOT
+
+
+@dataclass
+class WithAll(Nodes):
+    """A node with everything that has metrics: several disks, an archive, and a log."""
+
+    def sections(self) -> dict[str, object]:
+        archive = self.root / "archive"
+        archive.mkdir(exist_ok=True)
+        log = {"backend": "file", "directory": str(self.root / "log"), "buckets": ["logged"]}
+        return {"archive": {"archive_type": "directory", "directory": {"path": str(archive)}}, "log": log}
+
+    def node_disks(self, node: str) -> list[dict[str, object]]:
+        return [{"path": str(self.disk(node) / name)} for name in ("a", "b")]
+
+
+def test_a_node_serves_each_metric_of_the_table_and_no_other(tmp_path: Path) -> None:
+    with running(WithAll(tmp_path, 1)) as nodes:
+        text = nodes.ask("n1", "GET", "/_metrics").body.decode()
+    served = re.findall(r"^# TYPE (\S+?)(?:_total)? (counter|gauge|histogram)$", text, re.MULTILINE)
+    assert set(served) == {(family.name, family.type) for family in FAMILIES}
+    assert len(served) == len(FAMILIES)
+
+
+def test_some_test_sees_each_metric_move() -> None:
+    sources = (file.read_text() for top in ("impl", "integration") for file in (ROOT / top).rglob("test_*.py"))
+    moved = {
+        ast.unparse(argument).rpartition(".")[2]
+        for source in sources
+        if "assert_moved(" in source
+        for call in ast.walk(ast.parse(source))
+        if isinstance(call, ast.Call) and getattr(call.func, "id", getattr(call.func, "attr", "")) == "assert_moved"
+        for argument in call.args
+    }
+    names = {name for name, family in vars(metrics).items() if isinstance(family, metrics.Family)}
+    assert names - moved == set(), "pass each to assert_moved (impl/tests/moved.py) in a test that makes it move"

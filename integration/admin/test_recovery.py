@@ -1,0 +1,307 @@
+"""What operators rely on after a change of configuration or a loss: exact paths, hidden buckets, and rebuilds."""
+
+import itertools
+import json
+import os
+import shutil
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote
+
+import msgspec
+import pytest
+from hypothesis import example, given, settings
+from hypothesis import strategies as st
+
+from impl.access.arns import iam_arn
+from impl.access.bucket import Documents
+from impl.access.tests.policies import S3, document
+from impl.api.admin.configuration import Backup
+from integration.support.bucket_properties import BUCKET, LOGS, PROPERTIES, node_with_targets
+from integration.support.cluster import running, wait_until
+from integration.support.logged import Logged
+
+pytestmark = pytest.mark.gate
+
+OLD, NEW = "the old master key", "the new master key"
+SSE = {"ServerSideEncryption": "AES256"}
+BODY = os.urandom(100_000)
+
+
+@dataclass
+class Site(Logged):
+    """Nodes that are restarted with other settings. Without `logged` buckets they have no log."""
+
+    logged: tuple[str, ...] = ()
+    secrets: tuple[str, ...] = (OLD,)
+    archive: dict[str, object] = field(default_factory=dict)
+
+    def sections(self) -> dict[str, object]:
+        sections: dict[str, Any] = super().sections()
+        sections["log"] = sections["log"] | {"buckets": self.logged} if self.logged else {}
+        sections["archive"] |= {"mode": "write_through", **self.archive}
+        sections["s3"] |= node_with_targets(self.root).s3 or {}
+        keys = [{"name": "default", "secret": secret} for secret in self.secrets]
+        return sections | {"encryption": {"keys": keys, "rotation_grace_s": 0.01}}
+
+    def restart(self, **changes: object) -> None:
+        self.close()
+        vars(self).update(changes)
+        self.start()
+
+    def rebuild(self, **changes: object) -> None:
+        """Lose all disks, and import the archive."""
+        self.close()
+        shutil.rmtree(self.root / "disks")
+        self.restart(more={"init_scan": {"enabled": True}}, **changes)
+        wait_until(lambda: self.request("GET /_/api/v1/archive").json["is_import_done"])
+
+    def parts(self) -> list[Path]:
+        return list(self.root.glob("disks/*/slots/*/parts/*"))
+
+    def read(self, path: str) -> bytes:
+        return self.request(f"GET /{quote(path)}").body
+
+
+def site(root: Path, count: int = 1, **fields: Any) -> Site:
+    return Site(root, count, replication={"total_slots": 16}, **fields)
+
+
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+    nodes = site(tmp_path_factory.mktemp("paths"), archive={"mode": "none"}, logged=("logged",))
+    with running(nodes):
+        wait_until(lambda: nodes.request("PUT /logged").status == 200)
+        yield nodes
+
+
+SEGMENTS = st.sampled_from(["", ".", "..", "a", "%", "%2F", "?", "#", "+", " ", "e\u0301", "\u00e9", "\t", "\\"])
+KEYS = st.lists(SEGMENTS, min_size=1, max_size=4).map("/".join).filter(bool)
+numbers = itertools.count()
+
+
+@settings(max_examples=15, deadline=None)
+@given(KEYS)
+@example("a//b")
+@example("../e\u0301/./")
+@example("k" * 1010)
+def test_commands_act_on_exactly_the_key_that_is_named_or_listed(shared: Site, key: str) -> None:
+    bucket = f"paths{next(numbers)}"
+    path = f"{bucket}/{key}"
+    shared.request(f"PUT /{bucket}")
+    assert shared.request(f"PUT /{quote(path)}", BODY).status == 200
+    for named in dict.fromkeys((path, path.rpartition("/")[0] + "/", f"{bucket}/")):
+        assert shared.json("archive", "ship", named) == {"shipped": 1, "failed": 0}
+        for part in shared.parts():
+            part.unlink()
+        assert shared.json("archive", "restore", named) == {"restored": 1, "failed": 0}
+        assert shared.json("durability", path)["copies"]["verified"] == ["n1"]
+    (indexed,) = shared.request(f"GET /_/api/v1/archive/index?prefix={quote(path)}").json["items"]
+    assert indexed["path"] == path
+
+    seq = shared.request(f"PUT /logged/{quote(path)}", b"kept").headers["x-amberio-seq"]
+    shared.request(f"DELETE /logged/{quote(path)}")
+    assert shared.json("restore", "bucket", "logged", "--at", seq, "--prefix", path)["restored"] == 1
+    assert shared.json("log", "rehydrate", "logged", "--prefix", path)["objects"] == 1
+
+
+def test_a_list_goes_on_after_the_longest_key(shared: Site) -> None:
+    for path in ("longest", f"longest/{'k' * 1024}", "longest/z"):
+        shared.request(f"PUT /{path}")
+    listing = "GET /_/api/v1/blobs?prefix=longest/&limit=1"
+    assert shared.request(f"{listing}&cursor={shared.request(listing).json['next_cursor']}").json["items"]
+    assert shared.json("archive", "restore", "longest/") == {"restored": 2, "failed": 0}
+
+
+def test_a_prefix_that_matches_nothing_is_no_success(shared: Site) -> None:
+    assert [shared.amberio("archive", verb, "nothing/").code for verb in ("ship", "restore")] == [1, 1]
+    assert shared.amberio("restore", "bucket", "logged", "--at", 1, "--prefix", "nothing").code == 1
+
+
+def test_the_right_to_restore_is_checked_for_the_exact_key(shared: Site) -> None:
+    for path in ("rights", "rights/a/b", "rights/a//b"):
+        shared.request(f"PUT /{path}")
+    user = shared.user("restorer", ["s3:RestoreObject"], ["arn:aws:s3:::rights/a/b"])
+    assert [shared.amberio("archive", "restore", path, **user).code for path in ("rights/a/b", "rights/a//b")] == [0, 1]
+    assert shared.request("GET /_/api/v1/blobs?exact=true&prefix=/c/").status == 400
+
+
+@pytest.mark.deep
+def test_restore_and_heal_bring_evicted_bodies_back_whatever_code_is_configured(tmp_path: Path) -> None:
+    nodes = site(tmp_path, 3, archive={"evict_above_bytes": 1})
+    with running(nodes):
+        nodes.request("PUT /cold")
+        for key in ("restored", "healed"):
+            nodes.request(f"PUT /cold/{key}", BODY + key.encode())
+        wait_until(lambda: not nodes.parts())
+        nodes.restart(archive={}, more={"bodies": {"rs": {"k": 2, "m": 1}}})
+        nodes.json("archive", "restore", "cold/restored")
+        assert nodes.amberio("durability", "cold/restored", "--json").json["survives"]["nodes"] >= 1
+        wait_until(lambda: nodes.amberio("heal").code == 0)
+        shutil.rmtree(tmp_path / "archive")
+        assert all(nodes.read(f"cold/{key}") == BODY + key.encode() for key in ("restored", "healed"))
+
+
+def test_hidden_buckets_keep_their_keys_uploads_and_owners(tmp_path: Path) -> None:
+    nodes, uploads = site(tmp_path, logged=("first",), healing={"parts_every_s": 0.1}), {}
+    with running(nodes):
+        s3 = nodes.client()
+        for bucket in ("first", "second"):
+            wait_until(lambda bucket=bucket: nodes.request(f"PUT /{bucket}").status == 200)  # type: ignore[misc]
+            nodes.json("tenants", "create", bucket)
+            nodes.request(f"PUT /_/api/v1/buckets/{bucket}/owner", json.dumps({"owner": bucket}).encode())
+            s3.put_object(Bucket=bucket, Key="k", Body=BODY, **SSE)
+            at = {"Bucket": bucket, "Key": "upload"}
+            uploads[bucket] = at | {"UploadId": s3.create_multipart_upload(**at, **SSE)["UploadId"]}
+            s3.upload_part(**uploads[bucket], PartNumber=1, Body=BODY)
+
+        nodes.restart(logged=("second",), secrets=(NEW, OLD))
+        assert nodes.json("encryption", "rotate")["keys"][1]["state"] == "needed for history"
+        assert all("log.buckets hides" in nodes.amberio("tenants", "delete", name).err for name in uploads)
+        assert nodes.amberio("backup", "config", tmp_path / "backup.json").err.count("is hidden") == 2
+        wait_until(lambda: b"gc_looks_total 0" not in nodes.request("GET /_metrics").body)
+
+        nodes.restart(logged=("first",), secrets=(NEW,))
+        for bucket, upload in uploads.items():
+            parts = [{"PartNumber": 1, "ETag": s3.list_parts(**upload)["Parts"][0]["ETag"]}]
+            s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
+            assert nodes.read(f"{bucket}/k") == nodes.read(f"{bucket}/upload") == BODY
+
+        nodes.restart(logged=(), secrets=("the newest master key", NEW))
+        for command, code in (("encryption rotate", 1), ("tenants delete first", 2), ("durability", 2)):
+            ended = nodes.amberio(*command.split())
+            assert ended.code == code and "amberio log forget" in ended.out + ended.err
+        nodes.json("log", "forget", "amberio-log")
+        nodes.json("encryption", "rotate")
+
+
+def test_after_a_rotation_neither_the_longest_key_nor_the_archive_needs_the_old_key(tmp_path: Path) -> None:
+    nodes, longest = site(tmp_path), "k" * 1024
+    with running(nodes):
+        nodes.request("PUT /secrets")
+        nodes.client().put_object(Bucket="secrets", Key="imported", Body=BODY, **SSE)
+        nodes.rebuild(archive={"mode": "none"})
+        wait_until(lambda: nodes.json("encryption", "status")["keys"][0]["state"] == "active")
+        nodes.client().put_object(Bucket="secrets", Key=longest, Body=BODY, **SSE)
+        nodes.close()
+        left_out = nodes.amberio("backup", "node", tmp_path / "n1.zip", "--conf", nodes.config("n1")).err
+        assert "not in the backup: evicted and imported bodies" in left_out
+        nodes.restart(archive={}, secrets=(NEW, OLD))
+        nodes.json("encryption", "rotate")
+        nodes.secrets = (NEW,)
+        nodes.config("n1")
+        nodes.json("cluster", "reload")
+        assert nodes.read(f"secrets/{longest}") == BODY
+        nodes.rebuild()
+        assert nodes.read("secrets/imported") == BODY
+
+
+def buckets_of(nodes: Site) -> dict[str, tuple[dict[str, str], Any]]:
+    """All that is stored of each bucket, except its creation id."""
+    registers = msgspec.json.decode(nodes.request("POST /_admin/v1/configuration/export").body, type=Backup).registers
+    return {
+        path.removeprefix("/b/"): (dict(saved.attributes) | {"creation-id": ""}, json.loads(saved.body or b"{}"))
+        for path, saved in registers.items()
+        if path.startswith("/b/")
+    }
+
+
+def test_a_rebuilt_bucket_grants_nothing_until_all_its_settings_are_restored(tmp_path: Path) -> None:
+    nodes, backup = site(tmp_path, logged=("logged",)), tmp_path / "backup.json"
+
+    def readable() -> set[tuple[str, str]]:
+        asked = itertools.product(("anonymous", "bob"), (f"/{BUCKET}/public", f"/{LOGS}/public", f"/{LOGS}/members"))
+        return {(who, path) for who, path in asked if nodes.ask_as(who, "GET", path).status != 403}
+
+    with running(nodes):
+        s3 = nodes.client(account="alice")
+        for bucket in (BUCKET, LOGS):
+            s3.create_bucket(Bucket=bucket)
+            s3.put_object(Bucket=bucket, Key="public", ACL="public-read")
+        s3.put_object(Bucket=LOGS, Key="members", ACL="authenticated-read")
+        s3.put_bucket_acl(Bucket=LOGS, ACL="authenticated-read")
+        for each in PROPERTIES:
+            option = each.option.title().replace("_", "").replace("Cors", "CORS")
+            getattr(s3, f"put_{each.name.replace('-', '_')}")(Bucket=BUCKET, **{option: each.value(2)})
+        nodes.json("buckets", "quota", BUCKET, "--objects", 9)
+        nodes.user("saved", ["s3:GetObject"], ["*"], by="alice")
+        grant = {"Effect": "Allow", "Principal": {"AWS": iam_arn("alice", "user/saved")}, "Action": "s3:GetObject"}
+        s3.put_bucket_policy(Bucket=BUCKET, Policy=document(grant | {"Resource": f"{S3}{BUCKET}/*"}))
+        nodes.request("PUT /logged")
+        nodes.await_shipped()
+        before = buckets_of(nodes)
+        assert set(before[BUCKET][1]) == set(Documents.__struct_fields__)
+        nodes.json("backup", "config", backup)
+
+        nodes.rebuild(secrets=(NEW, OLD))
+        assert not readable() and nodes.request("GET /_/api/v1/archive").json["imported"] == 3
+        nodes.user("other", ["s3:*"], ["*"], by="alice")
+        ended = nodes.amberio("restore", "config", backup, "--json")
+        assert (ended.code, ended.json[f"/b/{LOGS}"], readable()) == (1, "withheld", set())
+        nodes.json("restore", "config", backup, "--replace")
+        assert buckets_of(nodes) == before
+        assert readable() == {(who, f"/{LOGS}/public") for who in ("anonymous", "bob")}
+        assert set(nodes.json("restore", "config", backup).values()) == {"same"}
+
+        s3.put_object_acl(Bucket=LOGS, Key="public", ACL="private")
+        nodes.rebuild()
+        nodes.json("restore", "config", backup)
+        assert not readable(), "an imported object that was made private stays so"
+
+
+def test_a_rebuild_grants_nothing_by_tags_or_owners_that_the_archive_lacks(tmp_path: Path) -> None:
+    nodes, backup = site(tmp_path), tmp_path / "backup.json"
+    reads = {"Principal": "*", "Action": "s3:GetObject", "Resource": f"{S3}tagged/*"}
+    secret = {"Effect": "Deny", "Condition": {"StringEquals": {"s3:ExistingObjectTag/class": "secret"}}}
+    keys = {"plain": "", "long": "class=secret" + "".join(f"&{number}={'x' * 250}" for number in range(9))}
+
+    def public() -> set[str]:
+        return {key for key in keys if nodes.ask_as("anonymous", "GET", f"/tagged/{key}").status == 200}
+
+    with running(nodes):
+        alice = nodes.client(account="alice")
+        for bucket in ("tagged", "reused"):
+            alice.create_bucket(Bucket=bucket)
+        alice.put_bucket_policy(Bucket="tagged", Policy=document(reads | {"Effect": "Allow"}, reads | secret))
+        for key, tags in keys.items():
+            alice.put_object(Bucket="tagged", Key=key, Tagging=tags)
+        nodes.json("backup", "config", backup)
+        for who, method, path in (
+            ("alice", "DELETE", "/reused"),
+            ("bob", "PUT", "/reused"),
+            ("bob", "PUT", "/reused/k"),
+        ):
+            assert nodes.ask_as(who, method, path, b"").status < 300
+
+        nodes.rebuild()
+        ended = nodes.amberio("restore", "config", backup, "--json", "--replace")
+        assert (ended.code, ended.json["/b/reused"], public()) == (1, "unconfirmed", {"plain"})
+        assert nodes.ask_as("alice", "GET", "/reused/k").status == 403
+        alice.put_object_tagging(
+            Bucket="tagged", Key="plain", Tagging={"TagSet": [{"Key": "class", "Value": "secret"}]}
+        )
+        nodes.json("archive", "restore", "tagged/long")
+        nodes.json("archive", "ship", "tagged/long")
+
+        nodes.rebuild()
+        nodes.json("restore", "config", backup, "--same-owner", "tagged", "--same-owner", "reused")
+        assert not public()
+        alice.delete_object_tagging(Bucket="tagged", Key="long")
+        assert public() == {"long"}
+
+
+@pytest.mark.deep
+def test_a_log_whose_archive_is_lost_is_reported_and_not_trimmed(tmp_path: Path) -> None:
+    nodes = site(tmp_path, logged=("logged",), settings={"trim_after_s": 10})
+    with running(nodes):
+        wait_until(lambda: nodes.request("PUT /logged").status == 200)
+        wait_until(lambda: (status := nodes.status())["hwm"] == status["last"])
+        next(tmp_path.glob("archive/**/*amberio-log*")).rename(tmp_path / "lost")
+        assert nodes.amberio("durability").code == 1
+        wait_until(lambda: b"s3_shipping_errors_total 0" not in nodes.request("GET /_metrics").body)
+        nodes.close()
+        shutil.rmtree(tmp_path / "disks")
+        nodes.start()
+        wait_until(lambda: nodes.request("HEAD /logged").status == 200)

@@ -1,0 +1,175 @@
+"""Every kind of archive, opened in the same way for the tests in this folder."""
+
+import asyncio
+import itertools
+import os
+import random
+import tempfile
+from collections.abc import Callable, Coroutine, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, TypeVar
+
+from impl.archive.bucket import Condition
+from impl.archive.directory import DirectoryBucket, open_directory
+from impl.archive.interface import Archive
+from impl.archive.remote import RemoteArchive
+from impl.archive.retries import Limits
+from impl.archive.s3 import S3Bucket, open_s3
+from impl.archive.settings import S3Settings
+from impl.archive.tree import About, Tree
+from impl.environment import RealClock, RealDisk, RealRandom
+from impl.errors import ArchiveUnavailable
+from integration.support.moto_server import Moto
+from integration.support.s3_cluster import KEYS, S3Nodes
+from tracegen.backends.sim.loop import SimLoop
+from tracegen.systems.amberio.sim.archive import Faults, SimBucket
+from tracegen.systems.amberio.sim.environment import SimClock, SimRandom
+
+Result = TypeVar("Result")
+PART_BYTES = 64
+LIMITS = Limits(part_bytes=PART_BYTES)
+PERSISTENT = Limits(part_bytes=PART_BYTES, attempts_max=3, retry_budget=10_000, failures_max=100, attempt_s=5)
+IMPATIENT = replace(PERSISTENT, backoff_s=0.0, failures_max=1_000_000)
+TROUBLE = Faults(throttle=0.1, fail=0.1, lose=0.15, slow_s=0.2)
+MEMORY = Path("/dev/shm")
+QUICK = MEMORY if os.access(MEMORY, os.W_OK) else None
+
+_buckets = itertools.count(1)
+
+
+@dataclass(frozen=True)
+class Opened:
+    """An archive, and how to run its coroutines.
+
+    `is_troubled`: it may raise ArchiveUnavailable and ArchiveThrottled. `can_replace_parts_if_match`: moto ignores
+    If-Match when an upload is completed; S3 does not. `can_have_any_key`: moto fails on keys that XML cannot represent.
+    """
+
+    archive: Archive
+    run: Callable[[Coroutine[Any, Any, Result]], Result]
+    is_troubled: bool = False
+    can_replace_parts_if_match: bool = True
+    can_have_any_key: bool = True
+
+
+@contextmanager
+def in_directory() -> Iterator[Opened]:
+    with tempfile.TemporaryDirectory(dir=QUICK) as root, asyncio.Runner() as runner:
+        archive = runner.run(open_directory(Path(root), RealClock(), RealRandom(), LIMITS))
+        yield Opened(archive, runner.run)
+        runner.run(archive.close())
+
+
+class Forgetful(Tree):
+    """Every other write is carried out, but its answer is lost: the archive repeats it."""
+
+    def __init__(self, root: Path) -> None:
+        super().__init__(root, RealDisk(), RealRandom())
+        self._writes = 0
+
+    def commit(self, about: About, condition: Condition) -> None:
+        super().commit(about, condition)
+        self._forget()
+
+    def delete(self, key: str, if_match: str | None) -> None:
+        super().delete(key, if_match)
+        self._forget()
+
+    def _forget(self) -> None:
+        self._writes += 1
+        if self._writes % 2:
+            raise ArchiveUnavailable("the answer is lost")
+
+
+@contextmanager
+def in_forgetful_directory() -> Iterator[Opened]:
+    with tempfile.TemporaryDirectory(dir=QUICK) as root, asyncio.Runner() as runner:
+        tree = Forgetful(Path(root))
+        tree.open()
+        bucket = DirectoryBucket(tree, ThreadPoolExecutor(1), RealClock())
+        archive = RemoteArchive(bucket, IMPATIENT, RealClock(), RealRandom())
+        yield Opened(archive, runner.run, is_troubled=True)
+        runner.run(archive.close())
+
+
+@contextmanager
+def simulated(faults: Faults | None = None, limits: Limits = LIMITS, seed: int = 0) -> Iterator[Opened]:
+    loop = SimLoop()
+    bucket = SimBucket(loop, random.Random(seed))
+    archive = RemoteArchive(bucket.access("n1"), limits, SimClock(loop), SimRandom(random.Random(seed)))
+    asyncio.set_event_loop(loop)
+    try:
+        if faults is not None:
+            bucket.faults = faults
+        yield Opened(archive, loop.run_until_complete, is_troubled=faults is not None)
+        assert not loop.errors
+    finally:
+        asyncio.set_event_loop(None)
+        loop.let_go()
+
+
+@contextmanager
+def in_s3(moto: Moto, limits: Limits = LIMITS) -> Iterator[Opened]:
+    with asyncio.Runner() as runner:
+        archive = runner.run(open_moto(moto, limits))
+        yield Opened(archive, runner.run, can_replace_parts_if_match=False, can_have_any_key=False)
+        runner.run(archive.close())
+
+
+@contextmanager
+def in_own_server(nodes: S3Nodes) -> Iterator[Opened]:
+    """A bucket of another Amberio cluster, which takes every key that S3 allows."""
+    name = f"bucket-{next(_buckets)}"
+    nodes.client().create_bucket(Bucket=name)
+    settings = S3Settings(
+        name,
+        endpoint_url=f"http://127.0.0.1:{nodes.ports['n1']}",
+        access_key_id="AKIAALICE",
+        secret_access_key=KEYS["AKIAALICE"],
+        read_s=30,
+    )
+    with asyncio.Runner() as runner:
+        archive = runner.run(open_s3(settings, RealClock(), RealRandom(), Limits()))  # no part is below 5 MiB there
+        yield Opened(archive, runner.run)
+        runner.run(archive.close())
+
+
+async def open_moto(moto: Moto, limits: Limits = LIMITS) -> RemoteArchive:
+    """Open an archive in a new bucket."""
+    name = f"bucket-{next(_buckets)}"
+    await asyncio.to_thread(moto.client.create_bucket, Bucket=name)
+    return await open_s3(s3_settings(moto, name), RealClock(), RealRandom(), limits)
+
+
+def bucket_of(archive: RemoteArchive) -> str:
+    """The name of an archive's bucket."""
+    bucket = archive._bucket
+    assert isinstance(bucket, S3Bucket)
+    return bucket._name
+
+
+def s3_settings(moto: Moto, bucket: str) -> S3Settings:
+    return S3Settings(bucket, endpoint_url=moto.url, access_key_id="key", secret_access_key="secret", read_s=30)
+
+
+KINDS = ("directory", "forgetful directory", "simulated", "troubled", "s3")
+
+
+@contextmanager
+def opened(kind: str, moto: Moto) -> Iterator[Opened]:
+    """An empty archive of this kind."""
+    with ExitStack() as stack:
+        match kind:
+            case "directory":
+                yield stack.enter_context(in_directory())
+            case "forgetful directory":
+                yield stack.enter_context(in_forgetful_directory())
+            case "simulated":
+                yield stack.enter_context(simulated())
+            case "troubled":
+                yield stack.enter_context(simulated(TROUBLE, PERSISTENT))
+            case "s3":
+                yield stack.enter_context(in_s3(moto))

@@ -1,0 +1,47 @@
+"""No request is sent to the archive long after its head was read: once others assume that it is dead, it must be.
+
+A node whose connection to the archive hangs holds back a request. Another node deletes the object, settles that in the
+archive, and forgets it. If the first node then sent its request, the object would stay in the archive for ever.
+"""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from tracegen.backends.archive.shape import ArchiveShape
+from tracegen.core.fault_spec import FaultSpec
+from tracegen.core.run_paths import RunPlaces
+from tracegen.core.scenario import ClusterShape, Scenario, Workload
+from tracegen.systems.amberio.operations import Listed
+from tracegen.systems.amberio.sim.session import simulate
+from tracegen.systems.amberio.watch import register
+
+pytestmark = pytest.mark.gate
+
+KEYS = ("a", "b", "c", "d", "e", "f")
+
+
+def put(at_s: float, client: str, key: str) -> Listed:
+    return Listed(at_s=at_s, client=f"{client}-{key}", node="n1", kind="put", key=key, size_bytes=10)
+
+
+ONCE = tuple(put(0.6, "first", key) for key in KEYS)
+"""Each of these waits for the archive itself."""
+IN_TURN = (*ONCE, *(put(0.7, "second", key) for key in KEYS))
+"""The second puts wait for the first."""
+DELETES = tuple(Listed(at_s=1.0, client=f"other-{key}", node="n2", kind="delete", key=key) for key in KEYS)
+
+
+@pytest.mark.parametrize("puts", [ONCE, IN_TURN], ids=["once", "in-turn"])
+@pytest.mark.parametrize("seed", range(1, 4))
+def test_what_hung_on_its_way_to_the_archive_is_not_sent_when_others_rely_on_its_being_dead(
+    puts: tuple[Listed, ...], seed: int, tmp_path: Path
+) -> None:
+    hanging = FaultSpec("archive_down", at_s=0.4, for_s=4.0, target="n1", how="stall")
+    shape, archive = ClusterShape(5, 3, 2), ArchiveShape(kind="s3", mode="write_through", request_life_s=1.0)
+    scenario = Scenario("late", "says", "tests", 8.0, 1, shape, Workload(), (hanging,), Path("late.toml"))
+    scenario = replace(scenario, archive=archive, operations=(*puts, *DELETES))
+    report = simulate(scenario, seed, RunPlaces(tmp_path / "run"))
+    assert report.problems == []
+    assert register.check(tmp_path / "run" / "traces") == []

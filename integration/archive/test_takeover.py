@@ -1,0 +1,181 @@
+"""A new cluster that takes over its archive gets every object that S3 clients can write, under the same key."""
+
+import asyncio
+from collections.abc import Iterator
+
+import pytest
+from hypothesis import HealthCheck, example, given, settings
+from hypothesis import strategies as st
+
+from impl.access.acl import PRIVATE, PUBLIC_READ
+from impl.api.s3.wire.errors import InvalidBucketName
+from impl.api.s3.wire.metadata import of_acl, with_tags
+from impl.api.s3.wire.names import check_bucket_name
+from impl.api.s3.wire.shapes import Tag
+from impl.archive import labels
+from impl.archive.interface import KEY_BYTES_MAX, Archive
+from impl.archive.remote import RemoteArchive
+from impl.archive.settings import ArchiveSettings
+from impl.model import Attributes, Head
+from impl.node.cache.importer import PROGRESS_PATH, Importer, OnBucket
+from impl.node.cache.tier import Tier
+from impl.node.tests.test_importer import Cluster, importer_of
+from integration.archive.archives import PART_BYTES, Opened, bucket_of, in_own_server, opened
+from integration.archive.test_archive import in_xml
+from integration.support.cluster import running as running_nodes
+from integration.support.cluster import wait_until
+from integration.support.moto_server import Moto, running
+from integration.support.s3_cluster import S3Nodes, cluster
+
+pytestmark = pytest.mark.gate
+
+BUCKET = "photos"
+PREFIX = "cluster/"
+ODD = (
+    *("../../x", "a//b", "/etc/passwd", "/", "//", ".", "..", "a/../b", "a/./b", "a/", "\0", "a\nb", "\x7f", "\x85"),
+    *("e\u0301", "é", "%2F", "a+b c", "=m", "x" * 300, "\U0001f600" * 200),
+)
+legal_keys = st.text(st.characters(exclude_categories=["Cs"]), min_size=1, max_size=60) | st.sampled_from(ODD)
+EXAMPLES = {"directory": 15, "simulated": 40, "s3": 1, "own server": 3}
+
+
+@pytest.fixture(scope="module")
+def own_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[S3Nodes]:
+    with running_nodes(cluster(tmp_path_factory.mktemp("archive"), 1)) as nodes:
+        assert isinstance(nodes, S3Nodes)
+        yield nodes
+
+
+@pytest.fixture(scope="module")
+def moto() -> Iterator[Moto]:
+    with running() as server:
+        yield server
+
+
+async def is_bucket(name: str) -> bool:
+    try:
+        return bool(check_bucket_name(name))
+    except InvalidBucketName:
+        return False
+
+
+async def taken_over(of: Opened, keys: list[str], on_bucket: OnBucket = is_bucket) -> tuple[Cluster, Importer]:
+    """Put these objects into the archive of a new cluster, and import them; return the cluster's registers."""
+    cluster, settings = Cluster(), ArchiveSettings(kind="s3", mode="write_back", key_prefix=PREFIX)
+    for key in keys:
+        await of.archive.put(settings.key_of(key), key.encode())
+    importer = importer_of(cluster, Tier(of.archive, settings), 7)
+    importer.start(on_bucket)
+    while not importer.progress.is_done:  # noqa: ASYNC110
+        await asyncio.sleep(0.001)
+    await importer.close()
+    return cluster, importer
+
+
+@pytest.mark.parametrize("kind", EXAMPLES)
+def test_every_legal_key_of_a_bucket_is_taken_over_as_it_is(kind: str, moto: Moto, own_server: S3Nodes) -> None:
+    """Row A5."""
+
+    @settings(max_examples=EXAMPLES[kind], deadline=None, suppress_health_check=list(HealthCheck))
+    @given(st.lists(legal_keys, min_size=1, max_size=12, unique=True))
+    @example(list(ODD))
+    def all_are_there(keys: list[str]) -> None:
+        with in_own_server(own_server) if kind == "own server" else opened(kind, moto) as archive:
+            spelled = keys if archive.can_have_any_key else sorted({in_xml(key) for key in keys} - {""})
+            room = KEY_BYTES_MAX - len(f"{PREFIX}{BUCKET}/")
+            paths = [f"{BUCKET}/{key}" for key in spelled if len(key.encode()) <= room]
+            cluster, importer = archive.run(taken_over(archive, paths))
+            assert cluster.heads.keys() - {PROGRESS_PATH} == set(paths)
+            assert (importer.progress.imported, importer.progress.left_out) == (len(paths), 0)
+
+    all_are_there()
+
+
+HEADERS = ("cache-control", "content-disposition", "content-encoding", "content-language", "x-amz-meta-u")
+values = st.text(
+    st.characters(min_codepoint=0x20, max_codepoint=0xFF, exclude_categories=["Cc"]), min_size=1, max_size=40
+).filter(lambda text: text == text.strip())
+dates = st.sampled_from(("Thu, 01 Dec 1994 16:00:00 GMT", "0", "Thursday, 01-Dec-94 16:00:00 GMT"))
+tags = st.dictionaries(st.text("ab é_=+@:/", min_size=1, max_size=9), st.text("ab é_=+@:/", max_size=9), max_size=10)
+rights = st.builds(
+    lambda tags, is_public: dict(with_tags(of_acl(PUBLIC_READ if is_public else PRIVATE), tags)),
+    tags.map(lambda found: [Tag(key, value) for key, value in found.items()]),
+    st.booleans(),
+)
+sent = st.builds(
+    lambda headers, rights: headers | rights,
+    st.dictionaries(st.sampled_from(HEADERS), values) | st.builds(lambda date: {"expires": date}, dates),
+    rights,
+)
+CAFE = "café".encode().decode("latin-1")
+"""Header text has one character per byte."""
+
+
+@pytest.mark.parametrize("kind", ["directory", "simulated", "s3"])
+def test_an_object_is_taken_over_with_the_headers_tags_and_acl_it_was_written_with(kind: str, moto: Moto) -> None:
+    async def story(archive: Archive, headers: dict[str, str], body: bytes) -> Attributes:
+        head = Head(1, False, "e", len(body), "text/plain", 0, body, (), (), tuple(headers.items()))
+        label = labels.label(head, "c1", "")
+        about = {"content_type": label.content_type, "metadata": label.metadata, "headers": label.headers}
+        await archive.put("k", body, **about)  # type: ignore[arg-type]
+        return labels.attributes(await archive.head("k"))
+
+    with opened(kind, moto) as archive:
+
+        @settings(max_examples=40, deadline=None, suppress_health_check=list(HealthCheck))
+        @given(sent, st.sampled_from((b"", b"x" * 3 * PART_BYTES)))
+        @example({"content-encoding": "gzip", "x-amz-meta-u": CAFE}, b"x")
+        @example({"x-amz-acl": "public-read", "x-amz-tagging": "a=b&caf%C3%A9="}, b"x")
+        def all_come_back(headers: dict[str, str], body: bytes) -> None:
+            assert dict(archive.run(story(archive.archive, headers, body))) == headers
+
+        all_come_back()
+
+
+@pytest.mark.parametrize("body", [b"small", b"in parts" * PART_BYTES])
+def test_other_clients_of_the_archive_see_an_objects_headers(moto: Moto, body: bytes) -> None:
+    headers = {
+        "cache-control": "no-cache",
+        "content-disposition": "attachment",
+        "content-encoding": "gzip",
+        "content-language": "fr",
+        "expires": "Thu, 01 Dec 1994 16:00:00 GMT",
+    }
+    with opened("s3", moto) as archive:
+        archive.run(archive.archive.put("k", body, headers=headers))
+        assert isinstance(archive.archive, RemoteArchive)
+        seen = moto.client.head_object(Bucket=bucket_of(archive.archive), Key="k")
+    found = {name: seen["ResponseMetadata"]["HTTPHeaders"].get(name) for name in headers}
+    assert found == headers
+
+
+def test_what_no_client_could_ask_for_is_counted_and_named(moto: Moto) -> None:
+    """Row A5."""
+    strange = ["/etc/passwd", "..//x", "A\nB", "e\u0301"]
+    with opened("simulated", moto) as archive:
+        cluster, importer = archive.run(taken_over(archive, [*strange, "photos/cat.jpg", "native path"]))
+    assert cluster.heads.keys() - {PROGRESS_PATH} == {"photos/cat.jpg", "native path"}
+    assert importer.progress.left_out == len(strange)
+    assert {left.key: bool(left.reason) for left in importer.progress.named} == {PREFIX + key: True for key in strange}
+
+
+def test_the_import_waits_at_a_key_that_it_may_not_read_and_says_so(moto: Moto) -> None:
+    async def story(of: Opened) -> None:
+        cluster, settings = Cluster(), ArchiveSettings(kind="s3", mode="write_back", key_prefix=PREFIX)
+        await of.archive.put(settings.key_of("photos/private"), b"body")
+        moto.trouble = lambda environ: "refuse" if environ["REQUEST_METHOD"] == "HEAD" else None
+        importer = importer_of(cluster, Tier(of.archive, settings), 7)
+        importer.start(is_bucket)
+        try:
+            await asyncio.to_thread(wait_until, lambda: importer.trouble is not None)
+            assert "photos/private" in str(importer.trouble) and not importer.progress.is_done
+            moto.trouble = before
+            await asyncio.to_thread(wait_until, lambda: importer.progress.is_done and importer.trouble is None)
+        finally:
+            moto.trouble = before
+            await importer.close()
+        assert "photos/private" in cluster.heads
+
+    before = moto.trouble
+    with opened("s3", moto) as archive:
+        archive.run(story(archive))

@@ -1,0 +1,242 @@
+"""Settings that safety depends on are agreed by the cluster, and a node that differs does not serve."""
+
+import asyncio
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+from types import SimpleNamespace
+from typing import cast
+
+import pytest
+
+from ci.reference.configuration import fields
+from impl.cluster.peers import Peers
+from impl.cluster.wire import Life
+from impl.config.agreed import AGREED
+from impl.environment import RealDisk
+from impl.errors import PeerError
+from impl.node.startup.settings_record import Presenting, SettingsRecord
+from integration.support.cluster import Nodes, running, wait_until
+from integration.support.logged import Logged, contents
+from tracegen.backends.spawning import free_ports
+
+MAY_DIFFER = {
+    "another name, or a field, of an agreed setting": """
+        archive.rules[]: prefix mode
+        archive.s3: key_prefix
+        : log_address log_backend log_buckets log_url
+    """,
+    "compared by the cluster's record or its id, or by the handshake's proof": """
+        initial_cluster.nodes[]: node_id rack added
+        initial_cluster.nodes[].disks[]: weight
+        registry: namespace
+        initial_cluster.replication: factor min_write_replicas total_slots
+        auth: cluster_secret
+    """,
+    "master keys change one node at a time, by their own protocol (impl/keys/cluster_keys.py)": """
+        encryption.keys[]: name secret
+    """,
+    "recorded with each body, so every node can read what another has coded": """
+        : erasure_data_blocks erasure_parity_blocks enable_erasure_coding
+        storage.erasure: data_blocks parity_blocks
+        bodies: backend replication
+        bodies.rs: k m
+        bodies.lrc: k local global
+        bodies.rules[]: prefix backend replication
+        bodies.rules[].rs: k m
+        bodies.rules[].lrc: k local global
+    """,
+    "a change waits in its outbox for a node that has the target": """
+        s3.rules.targets[]: kind name accounts url path ca_file token region access_key_id secret_access_key
+        s3.rules.targets[]: allow_http
+    """,
+    "the node's own route to a service, and its credentials there": """
+        archive.s3: endpoint allow_http region
+        archive.s3.credentials: access_key_id secret_access_key
+        registry: backend timeout_s
+        registry.redis: url username password ca_file
+        registry.etcd: endpoints username password ca_file
+        routes: NODE
+        encryption.vault: address token token_file mount namespace ca_file timeout_s
+        log: password
+    """,
+    "the node's own disks, addresses and certificates": """
+        : storage_root storage_backend log_directory
+        storage: path engine memory_bytes_max
+        initial_cluster.nodes[]: bind_addr advertise_addr tls_bind_addr grpc_bind_addr nbd_bind_addr iscsi_bind_addr
+        initial_cluster.nodes[]: nvme_bind_addr peer_bind_addr peer_advertise_addr
+        initial_cluster.nodes[].disks[]: path
+        tls: certificate_file key_file
+        volumes.tls: certificate_file key_file ca_file
+        peer_tls: certificate_file key_file ca_file
+        log: directory
+        storage.wal: sync segment_bytes compression
+    """,
+    "what the node records about itself": """
+        trace: enabled directory
+        logging: format level access_every
+        opentelemetry: endpoint sample_ratio
+        audit: events_max objects directory
+        volumes: trace_file
+        log: trace_file
+    """,
+    "which requests this node admits, and how it answers them; no other node relies on that": """
+        limits: read_leases
+        s3: region domains website_domains credentials_file simple_keys enabled anonymous customer_keys_without_tls
+        s3: signature_v2 part_bytes_min
+        grpc: enabled
+        catalog: enabled
+        sharing: enabled
+        native: anonymous
+        access: trusted_proxies oidc_issuers
+        monitoring: anonymous
+        volumes: anonymous
+        volumes.chap[]: user secret target_secret
+        log: followers follower_lag_s
+    """,
+    "a pace, a size or a timeout: a difference makes requests slow or fail, but not wrong": """
+        archive: lag_bytes_max lag_s_max ships_at_once refused_again_s
+        limits: header_bytes_max request_line_bytes_max object_bytes_max connections_max connections_per_address_max
+        limits: requests_max idle_s header_s body_stall_s write_stall_s slow_bytes_min unread_bytes_max lame_duck_s
+        limits: drain_s request_s cache_bytes uploads_bytes_max downloads_bytes_max
+        limits: documents_wait_s documents_bytes_max worker_bytes_max worker_s workers_max
+        healing: enabled every_s parts_every_s parts_grace_s scrub_bytes_per_s scrub_row_bytes_per_s
+        healing: tombstones_every_s
+        bodies: repair_bytes_per_s
+        s3.rules: lifecycle_every_s access_logs_every_s deliver_every_s backlog_max
+        grpc: calls_max message_bytes_max
+        volumes: cache_bytes patience_s collect_every_s
+        log: timeout_s bytes_max lease_s ship_every_s segment_bytes ships_at_once trim_after_s fanout drill_every_s
+        log: hot_bytes pool_bytes
+        init_scan: page_size
+    """,
+}
+"""The settings that nodes need not agree on, by reason. Each line has a section, and keys in it."""
+
+
+def test_every_setting_is_either_agreed_or_has_a_reason_to_differ() -> None:
+    lines = (line.strip().partition(": ") for text in MAY_DIFFER.values() for line in text.splitlines())
+    local = {f"{section}.{key}".lstrip(".") for section, _, keys in lines for key in keys.split()}
+    assert fields().keys() - AGREED.keys() == local, "add a new setting to AGREED or to MAY_DIFFER"
+
+
+@pytest.mark.parametrize(
+    ("starts", "agreeing", "is_disputed", "serves"),
+    [
+        ("a", {}, False, False),
+        ("a", {"n2": False}, False, True),
+        ("Aa", {}, False, True),
+        ("Aa", {}, True, False),
+        ("Aa", {"n2": False}, True, True),
+        ("Ab", {}, False, False),
+        ("Ab", {"n2": False}, False, False),
+        ("Ab", {"n2": False, "n3": False}, False, True),
+        ("Ab", {"n2": True}, False, True),
+        ("Aba", {"n2": False}, False, False),
+        ("Aba", {"n2": True}, False, True),
+        ("ABb", {}, False, True),
+    ],
+)
+def test_a_node_serves_only_with_values_that_the_cluster_has(
+    starts: str, agreeing: dict[str, bool], is_disputed: bool, serves: bool, tmp_path: Path
+) -> None:
+    """`starts` has the value at each start of one of three nodes, in upper case if it was confirmed."""
+    for value in starts:
+        record = SettingsRecord({tmp_path: RealDisk()}, {"key": value.lower()})
+        if value.isupper():
+            record.confirm()
+    assert record.may_serve(("n2", "n3"), agreeing, is_disputed) == serves
+
+
+@pytest.mark.parametrize(
+    ("polls", "agreeing"),
+    [("11", ""), ("11 11", "ab"), ("1- 1- -1 -1", "b"), ("11 21", "b"), ("11 21 21", "ab"), ("1- S-", "a")],
+)
+def test_new_values_count_only_while_peers_present_them_together(polls: str, agreeing: str) -> None:
+    """Each poll has the numbers of the links to the peers a and b. `-`: there is none. `S`: the peer serves."""
+    links: dict[str, str] = {}
+
+    async def ask_life(node: str, timeout_s: float) -> Life:
+        if links[node] == "-":
+            raise PeerError("no link")
+        return Life(1, is_serving=links[node] == "S")
+
+    presenting, peers = Presenting(), cast(Peers, SimpleNamespace(ask_life=ask_life, link_to=links.get))
+    for poll in polls.split():
+        links.update(zip("ab", poll, strict=True))
+        asyncio.run(presenting.poll(peers, "ab", 1))
+    assert presenting.agreeing.keys() == set(agreeing)
+
+
+@dataclass
+class Changing(Nodes):
+    """A node gets the `day_s` of the time at which it starts. Starting waits only for its port."""
+
+    day_s: int = 1
+
+    def sections(self) -> dict[str, object]:
+        return {"s3": {"rules": {"lifecycle_day_s": self.day_s}}}
+
+    def health(self, node: str) -> str:
+        try:
+            return self.ask(node, "GET", "/_/api/v1/healthz").body.decode()
+        except OSError:
+            return ""
+
+    def await_serving(self) -> None:
+        wait_until(lambda: all('"ok"' in self.health(node) for node in self.names))
+
+    def _answers(self, node: str) -> bool:
+        return bool(self.health(node))
+
+    def _reaches_others(self, node: str) -> bool:
+        return True
+
+
+@pytest.mark.gate
+def test_a_node_that_differs_does_not_serve_until_all_have_changed(tmp_path: Path) -> None:
+    """With one replica, a node needs no link to serve its own slots."""
+    with running(nodes := Changing(tmp_path, 2, replication={"factor": 1})):
+        nodes.await_serving()
+        own = next(path for path in "abcdefgh" if nodes.replicas(path) == ["n1"])
+        nodes.stop("n1")
+        nodes.day_s = 2
+        nodes.start("n1")
+        both = "s3.rules.lifecycle_day_s is 2.0 on n1 but 1.0 on n2"
+        wait_until(lambda: all(both in nodes.log(node) for node in nodes.names))
+        nodes.stop("n2")
+        wait_until(lambda: "the same values of s3.rules.lifecycle_day_s" in nodes.log("n1"))
+        assert "s3.rules.lifecycle_day_s" in nodes.health("n1") and nodes.put("n1", own).status == 503
+        nodes.start("n2")
+        nodes.await_serving()
+        assert nodes.put("n2", own).status == 201
+
+
+@pytest.mark.deep
+def test_a_node_that_starts_alone_with_other_values_serves_only_on_the_word_of_an_operator(tmp_path: Path) -> None:
+    with running(nodes := Changing(tmp_path, 2, replication={"factor": 1})):
+        nodes.await_serving()
+        nodes.close()
+        nodes.day_s = 2
+        nodes.start("n1")
+        wait_until(lambda: "the same values of" in nodes.log("n1"))
+        assert "is 2.0 here but 1.0 in the cluster" in nodes.log("n1") and "NotReady" in nodes.health("n1")
+        nodes.stop("n1")
+        subprocess.run([*nodes.command("n1"), "--accept-settings"], check=True)
+        nodes.start("n1")
+        wait_until(lambda: '"ok"' in nodes.health("n1"))
+
+
+@pytest.mark.deep
+def test_a_cluster_grows_only_once_its_log_is_shared(tmp_path: Path) -> None:
+    add = ("members", "add", "n2", "--address", "127.0.0.1:1")
+    with running(nodes := Logged(tmp_path, 1)):
+        nodes.request("PUT /logged")
+        nodes.request("PUT /logged/k", b"kept")
+        assert "log.backend is file" in str(nodes.amberio(*add))
+        nodes.stop("n1")
+        nodes.settings = {"backend": "server", "address": f"127.0.0.1:{free_ports(1)[0]}"}
+        with nodes.log_server():
+            nodes.start()
+            assert contents(nodes.client()) == {"k": b"kept"}
+            assert nodes.amberio(*add).code == 0

@@ -1,0 +1,80 @@
+"""A node that cannot belong to its cluster: its operator, the others' and load balancers learn why (A2)."""
+
+import json
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pytest
+
+from integration.support.cluster import Nodes, running, wait_until
+
+pytestmark = pytest.mark.deep
+
+HEALTH = "/_/api/v1/healthz"
+
+
+@dataclass
+class Misfits(Nodes):
+    """A cluster in which some nodes have a different secret."""
+
+    secrets: dict[str, str] = field(default_factory=dict)
+
+    def config(self, node: str) -> Path:
+        file = super().config(node)
+        if node in self.secrets:
+            tree = json.loads(file.read_text())
+            tree["auth"]["cluster_secret"] = self.secrets[node]
+            file.write_text(json.dumps(tree))
+        return file
+
+    def _reaches_others(self, node: str) -> bool:
+        return node in self.secrets or super()._reaches_others(node)
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Misfits]:
+    """Three nodes, of which n3 was restarted with a different secret."""
+    with running(Misfits(tmp_path_factory.mktemp("misfits"), 3)) as started:
+        assert isinstance(started, Misfits)
+        started.stop("n3")
+        started.secrets["n3"] = "another-secret"
+        started.start("n3")
+        yield started
+
+
+def refusals(nodes: Nodes, node: str) -> list[dict[str, str]]:
+    """The refused links in a node's log, except handshakes that a starting node abandoned."""
+    lines = [json.loads(line) for line in nodes.log(node).splitlines() if line.startswith("{")]
+    refused = (line for line in lines if line["event"] in ("refused a link", "cannot link to a node"))
+    return [line for line in refused if line["reason"] != "silence"]
+
+
+def test_a_node_with_another_secret_is_not_healthy_and_says_why(nodes: Misfits) -> None:
+    end_s = time.monotonic() + 20
+    while "cluster_secret" not in (health := nodes.ask("n3", "GET", HEALTH)).json["error"]["message"]:
+        assert time.monotonic() < end_s, health
+        time.sleep(0.05)
+    assert (health.status, health.code) == (503, "NoQuorum")
+    message = health.json["error"]["message"]
+    assert "n1: it refuses the link: the caller's cluster_secret is not that of n1; give both the same" in message
+    assert nodes.put("n3", "a", b"x").status == 503
+    assert nodes.ask("n1", "GET", HEALTH).status == 200, "the others have a quorum without it"
+    assert nodes.put("n1", "a", b"x").status in (200, 201)
+
+
+def test_both_ends_log_each_refusal_and_not_every_attempt(nodes: Misfits) -> None:
+    wait_until(lambda: all(refusals(nodes, node) for node in nodes.names))
+    for node in nodes.names:
+        logged = refusals(nodes, node)
+        assert all(line["reason"] == "secret" and "give both the same" in line["text"] for line in logged)
+        peers = [(line["event"], line["peer"]) for line in logged]
+        # once while it asks about its disk and once while it serves, though nodes dial about once a second
+        assert len(peers) <= 2 * len(set(peers)), logged
+        metrics = nodes.ask(node, "GET", "/_metrics").body.decode()
+        counted = next(line for line in metrics.splitlines() if 'link_refusals_total{reason="secret"}' in line)
+        assert float(counted.split()[-1]) >= len(logged)
+    without = "amberio_slots_without_quorum 2048.0"
+    assert without in nodes.ask("n3", "GET", "/_metrics").body.decode()
+    assert without not in nodes.ask("n1", "GET", "/_metrics").body.decode()

@@ -1,0 +1,128 @@
+"""The catalog over a node double, without sockets. The account `acme` owns the warehouse `lake`."""
+
+import asyncio
+import atexit
+import json
+from collections.abc import Awaitable, Callable
+from typing import Any, NamedTuple
+
+from impl.access.auth import Verifier
+from impl.access.bucket import Bucket
+from impl.access.credentials import Identity
+from impl.api.bucket_registers import write_bucket
+from impl.api.http.exchange import Request
+from impl.api.iam.tests.rig import OWNER, Iam
+from impl.api.iceberg.api import IcebergApi
+from impl.api.quotas import Quotas
+from impl.api.s3.bucket.bucket_guard import BucketGuard
+from impl.api.writers import Writers
+from impl.environment import RealRandom
+from impl.protocol.change import NO_CONDITION
+from impl.request_scope import DocumentBudget
+from impl.services.catalog.files import Objects
+from impl.services.catalog.warehouse import Catalog
+from impl.services.encryption.service import Encryption
+from impl.workers.pool import WorkerPool
+from tracegen.systems.amberio.drills import appends
+
+BOB = Identity("AKIABOB", "bob")
+TABLES = "namespaces/db/tables"
+T = f"{TABLES}/t"
+KEEPING_TWO = {"write.metadata.delete-after-commit.enabled": "true", "write.metadata.previous-versions-max": "2"}
+DOCUMENTS = DocumentBudget(128 * 2**20, wait_s=60)
+WORKERS = WorkerPool(4, 512 * 2**20, timeout_s=240)
+"""Shared by all tests, as a worker takes seconds to import pyiceberg."""
+atexit.register(WORKERS.close)
+
+
+class Reply(NamedTuple):
+    status: int
+    json: Any
+    headers: dict[str, str]
+
+
+class Lake(Iam):
+    """A node. With a `peer`, it is another node of that one's cluster."""
+
+    def __init__(self, peer: "Lake | None" = None) -> None:
+        super().__init__(BOB)
+        if peer is not None:
+            self.node, self.directory = peer.node, peer.directory
+        vars(self.node)["_pass"] = self._round_trip
+        encryption, quotas = Encryption(self.node, self.directory.keys, RealRandom()), Quotas(self.node, self.clock)
+        objects = Objects(Writers(self.node), encryption, BucketGuard(self.node), quotas, RealRandom())
+        self.catalog = Catalog(objects, self.directory, WORKERS, "us-east-1", is_open=False)
+        self.iceberg = IcebergApi(self.catalog, Verifier(self.directory.ring, None, True, directory=self.directory))
+
+    async def _round_trip(self) -> None:
+        await asyncio.sleep(0)
+        if self.node.failure is not None:
+            raise self.node.failure
+
+    async def bucket(self, name: str, creation_id: str = "1") -> None:
+        self.node.heads.pop(f"/b/{name}", None)
+        await write_bucket(self.node, Bucket(name, 0, OWNER.name, "", creation_id=creation_id), creation_id)
+
+    async def ask(self, line: str, body: object = None, who: Identity = OWNER, /, **headers: str) -> Reply:
+        """`line` is a method and a URL, which is below the warehouse unless it starts with a slash."""
+        method, target = line.split(" ")
+        path, _, query = (target if target.startswith("/") else f"/lake/{target}").partition("?")
+        if not who.anonymous:
+            secret = (await self.directory.credential(who.access_key_id)).secret
+            headers |= {"x-access-key": who.access_key_id, "x-secret-key": secret}
+        sent = {name.lower().replace("_", "-").encode(): value.encode() for name, value in headers.items()}
+        request = Request(method, f"/iceberg/v1{path}", query, sent, "r")
+        request.body = body if isinstance(body, bytes) else json.dumps(body or {}).encode()
+        answer = await self.iceberg.handle(request)
+        assert isinstance(answer.body, bytes)
+        return Reply(answer.status, json.loads(answer.body or b"{}"), dict(answer.headers))
+
+    async def ok(self, line: str, body: object = None, who: Identity = OWNER, /, **headers: str) -> Any:
+        reply = await self.ask(line, body, who, **headers)
+        assert reply.status < 300, (line, reply)
+        return reply.json
+
+    async def status(self, line: str, body: object = None, who: Identity = OWNER, /, **headers: str) -> int:
+        return (await self.ask(line, body, who, **headers)).status
+
+    async def put(self, path: str, content: bytes) -> None:
+        await self.node.put(path, content, condition=NO_CONDITION, write_id=None, content_type="")
+
+    def content(self, location: str) -> bytes:
+        return self.node.heads[location.removeprefix("s3://")].body or b""
+
+    async def metadata(self, table: str = T) -> Any:
+        return (await self.ok(f"GET {table}"))["metadata"]
+
+    async def append(self, snapshot_id: int, inherits: bool = True) -> Any:
+        """The commit of an append to T as it is now. Its files are in the bucket."""
+        chain = appends.chain(metadata := await self.metadata())
+        inherited = appends.manifests(self.content(chain[-1]["manifest-list"])) if chain and inherits else []
+        files, commit = appends.append(metadata, inherited, snapshot_id, self.clock.now_ms())
+        for path, content in files.items():
+            await self.put(path[1:], content)
+        return commit
+
+
+def new(name: str, **more: object) -> dict[str, object]:
+    return {"name": name, "schema": appends.SCHEMA, **more}
+
+
+def named(name: str, namespace: str = "db") -> dict[str, object]:
+    return {"namespace": [namespace], "name": name}
+
+
+def setting(**properties: str) -> dict[str, object]:
+    return {"updates": [{"action": "set-properties", "updates": properties}]}
+
+
+def story(test: Callable[[Lake], Awaitable[None]]) -> Callable[[], None]:
+    """Runs a test on a warehouse that has the table T."""
+
+    async def run() -> None:
+        await (lake := Lake()).bucket("lake")
+        await lake.ok("POST namespaces", {"namespace": ["db"]})
+        await lake.ok(f"POST {TABLES}", new("t"))
+        await test(lake)
+
+    return lambda: asyncio.run(run())

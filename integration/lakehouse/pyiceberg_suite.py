@@ -1,0 +1,49 @@
+"""`make pyiceberg-suite` runs pyiceberg's own catalog tests against a node. They are in its source package."""
+
+import os
+import subprocess
+import sys
+import tarfile
+import tempfile
+from importlib.metadata import version
+from pathlib import Path
+
+from integration.support.closed_nodes import ClosedNodes, token
+from integration.support.cluster import running
+from integration.support.packages import ROOT
+
+HOME = ROOT / ".venv-clients"
+NEEDED = ("pytest-lazy-fixtures", "sqlalchemy", "thrift")
+"""What these tests import, beyond our own environment."""
+
+
+def fetched() -> Path:
+    """The sources of the version that the server uses, with the packages that its tests need."""
+    source, pip = HOME / f"pyiceberg-{version('pyiceberg')}", (sys.executable, "-m", "pip", "--quiet")
+    if not source.is_dir():
+        wanted = ("--no-binary=pyiceberg", f"pyiceberg=={version('pyiceberg')}")
+        subprocess.run([*pip, "download", "--no-deps", f"--dest={HOME}", *wanted], check=True)
+        with tarfile.open(f"{source}.tar.gz") as archive:
+            archive.extractall(HOME, filter="data")
+    if not (source / "needed").is_dir():
+        subprocess.run([*pip, "install", "--no-deps", "--no-compile", f"--target={source}/needed", *NEEDED], check=True)
+    return source
+
+
+def main() -> int:
+    """Returns pytest's exit code."""
+    source = fetched()
+    with tempfile.TemporaryDirectory() as directory, running(nodes := ClosedNodes(Path(directory), 1)):
+        nodes.ask_as("alice", "PUT", "/warehouse")
+        environment = os.environ | {
+            "PYTHONPATH": str(source / "needed"),
+            "PYICEBERG_TEST_CATALOG": "amberio",
+            "PYICEBERG_CATALOG__AMBERIO__URI": f"http://127.0.0.1:{nodes.ports['n1']}/iceberg",
+            "PYICEBERG_CATALOG__AMBERIO__TOKEN": token("AKIAALICE"),
+        }
+        tests = ("tests/integration/test_catalog.py", "-k", "rest_test_catalog", "-q", "--tb=short", "-Wignore")
+        return subprocess.run([sys.executable, "-m", "pytest", *tests], cwd=source, env=environment).returncode
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,236 @@
+"""The Iceberg catalog under requests that good clients never send: rights, bad input, transactions, and retries."""
+
+import json
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+import pytest
+
+from integration.support.closed_nodes import ClosedNodes
+from integration.support.cluster import Reply, running
+
+START = "/_/iceberg/v1"
+SCHEMA = {"type": "struct", "fields": [{"id": 1, "name": "n", "type": "long", "required": False}]}
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClosedNodes]:
+    with running(ClosedNodes(tmp_path_factory.mktemp("catalog"), 1)) as started:
+        assert isinstance(started, ClosedNodes)
+        assert started.ask_as("alice", "PUT", "/lake").status == 200
+        assert ask(started, "POST", "namespaces", {"namespace": ["db"]}).status == 200
+        yield started
+
+
+def ask(
+    nodes: ClosedNodes,
+    method: str,
+    what: str,
+    body: object = None,
+    who: str = "alice",
+    headers: Mapping[str, str] | None = None,
+) -> Reply:
+    sent = None if body is None else json.dumps(body).encode()
+    return nodes.ask_as(who, method, f"{START}/lake/{what}", sent, headers)
+
+
+def create(nodes: ClosedNodes, name: str, **fields: object) -> Reply:
+    return ask(nodes, "POST", "namespaces/db/tables", {"name": name, "schema": SCHEMA, **fields})
+
+
+def setting(value: str, *requirements: dict[str, Any]) -> dict[str, Any]:
+    """A commit that sets a property."""
+    update = {"action": "set-properties", "updates": {"value": value}}
+    return {"requirements": list(requirements), "updates": [update]}
+
+
+def value(nodes: ClosedNodes, table: str) -> str | None:
+    found = ask(nodes, "GET", f"namespaces/db/tables/{table}").json
+    return found["metadata"]["properties"].get("value")
+
+
+def test_a_table_is_for_those_who_may_use_the_objects_below_its_name(nodes: ClosedNodes) -> None:
+    assert create(nodes, "mine").status == 200
+    mine = {"namespace": ["db"], "name": "mine"}
+    requests = [
+        ("GET", "namespaces/db/tables/mine", None),
+        ("POST", "namespaces/db/tables/mine", setting("stolen")),
+        ("DELETE", "namespaces/db/tables/mine", None),
+        ("POST", "tables/rename", dict.fromkeys(("source", "destination"), mine)),
+    ]
+    for who in ("bob", "nobody"):
+        assert [ask(nodes, *each, who=who).status for each in requests] == [403] * 4
+    statement = {"Effect": "Allow", "Principal": {"AWS": "bob"}, "Action": "s3:GetObject"}
+    statement["Resource"] = "arn:aws:s3:::lake/db/mine/*"
+    policy = json.dumps({"Version": "2012-10-17", "Statement": [statement]}).encode()
+    assert nodes.ask_as("alice", "PUT", "/lake?policy", policy).status in (200, 204)
+    assert [ask(nodes, *each, who="bob").status for each in requests] == [200, 403, 403, 403]
+    assert value(nodes, "mine") is None
+
+
+def test_bad_input_gets_the_error_of_the_specification(nodes: ClosedNodes) -> None:
+    too_many = [{"identifier": {"namespace": ["db"], "name": f"{number}"}} for number in range(1001)]
+    wrong: list[tuple[str, object]] = [
+        ("namespaces", {"namespace": "db"}),
+        ("namespaces", {"namespace": []}),
+        ("namespaces", {"namespace": ["x", ""]}),
+        ("namespaces", ["x"]),
+        ("namespaces/db/tables", {"name": "t"}),
+        ("namespaces/db/tables", {"name": "t", "schema": SCHEMA, "location": "s3://other/t"}),
+        ("namespaces/db/tables", {"name": "", "schema": SCHEMA}),
+        ("namespaces/db/properties", {"updates": {"a": "b"}, "removals": "a"}),
+        ("namespaces/db/register", {"name": "t", "metadata-location": "/etc/passwd"}),
+        ("tables/rename", {"source": {}, "destination": None}),
+        ("transactions/commit", {"table-changes": []}),
+        ("transactions/commit", {"table-changes": ["t"]}),
+        ("transactions/commit", {"table-changes": too_many}),
+        ("transactions/commit", {"table-changes": [{"identifier": {"namespace": "db", "name": "t"}}]}),
+    ]
+    for what, body in wrong:
+        refused = ask(nodes, "POST", what, body)
+        error = refused.json["error"]
+        assert (refused.status, error["code"], error["type"]) == (400, 400, "BadRequestException"), (what, body, error)
+    assert nodes.ask_as("alice", "POST", f"{START}/lake/namespaces", b"{").status == 400
+    names = {each["name"] for each in ask(nodes, "GET", "namespaces/db/tables").json["identifiers"]}
+    assert names.isdisjoint({"t", ""})
+
+
+def test_tables_of_a_transaction_change_together_or_not_at_all(nodes: ClosedNodes) -> None:
+    assert [create(nodes, name).status for name in ("one", "two")] == [200, 200]
+
+    def transaction(text: str, *requirements: dict[str, Any]) -> Reply:
+        names = ({"namespace": ["db"], "name": name} for name in ("one", "two"))
+        changes = [{"identifier": name, **setting(text)} for name in names]
+        changes[1]["requirements"] = list(requirements)
+        return ask(nodes, "POST", "transactions/commit", {"table-changes": changes})
+
+    assert transaction("both").status == 204
+    refused = transaction("neither", {"type": "assert-table-uuid", "uuid": "00000000-0000-0000-0000-000000000000"})
+    assert (refused.status, refused.json["error"]["type"]) == (409, "CommitFailedException")
+    assert [value(nodes, name) for name in ("one", "two")] == ["both", "both"]
+
+
+def test_a_commit_that_comes_again_is_done_once(nodes: ClosedNodes) -> None:
+    assert create(nodes, "again").status == 200
+    key = {"Idempotency-Key": "018f2c3a-0000-7000-8000-000000000001"}
+    places = []
+    for text in ("first", "second"):
+        done = ask(nodes, "POST", "namespaces/db/tables/again", setting(text), headers=key)
+        assert done.status == 200
+        places.append(done.json["metadata-location"])
+    assert places[0] == places[1] and value(nodes, "again") == "first"
+
+
+def test_only_the_owner_chooses_files_outside_a_tables_directory(nodes: ClosedNodes) -> None:
+    statement = {
+        "Effect": "Allow",
+        "Principal": {"AWS": "bob"},
+        "Action": ["s3:GetObject", "s3:PutObject", "s3:DeleteObject"],
+        "Resource": "arn:aws:s3:::lake/bobs/*",
+    }
+    policy = json.dumps({"Version": "2012-10-17", "Statement": [statement]}).encode()
+    assert nodes.ask_as("alice", "PUT", "/lake?policy", policy).status in (200, 204)
+    assert ask(nodes, "POST", "namespaces", {"namespace": ["bobs"]}).status == 200
+    secret = create(nodes, "secret").json["metadata-location"]
+    elsewhere = {"schema": SCHEMA, "location": "s3://lake/db"}
+    refused = [
+        ask(nodes, "POST", "namespaces/bobs/tables", {"name": "x", **elsewhere}, who="bob"),
+        ask(nodes, "POST", "namespaces/bobs/register", {"name": "x", "metadata-location": secret}, who="bob"),
+    ]
+    assert ask(nodes, "POST", "namespaces/bobs/tables", {"name": "mine", "schema": SCHEMA}, who="bob").status == 200
+    move = {"requirements": [], "updates": [{"action": "set-location", "location": "s3://lake/db"}]}
+    refused.append(ask(nodes, "POST", "namespaces/bobs/tables/mine", move, who="bob"))
+    assert ask(nodes, "POST", "namespaces/bobs/register", {"name": "lent", "metadata-location": secret}).status == 200
+    refused.append(ask(nodes, "DELETE", "namespaces/bobs/tables/lent?purgeRequested=true", who="bob"))
+    assert [(each.status, each.json["error"]["type"]) for each in refused] == [(403, "ForbiddenException")] * 4
+    assert ask(nodes, "DELETE", "namespaces/bobs/tables/mine?purgeRequested=true", who="bob").status == 204
+    anywhere, expected = {"name": "y", **elsewhere}, {"x-amz-expected-bucket-owner": "alice"}
+    assert ask(nodes, "POST", "namespaces/bobs/tables", anywhere, who="root", headers=expected).status == 200
+
+
+def test_rights_are_checked_for_tables_that_only_the_body_names(nodes: ClosedNodes) -> None:
+    statement = {"Effect": "Allow", "Principal": {"AWS": "bob"}, "Action": "s3:*"}
+    statement["Resource"] = ["arn:aws:s3:::lake", "arn:aws:s3:::lake/bobs/*"]  # type: ignore[assignment]
+    policy = json.dumps({"Version": "2012-10-17", "Statement": [statement]}).encode()
+    assert nodes.ask_as("alice", "PUT", "/lake?policy", policy).status in (200, 204)
+    assert create(nodes, "private").status == 200
+    source = {"namespace": ["db"], "name": "private"}
+    there = {"namespace": ["bobs"], "name": "taken"}
+    refused = [
+        ask(nodes, "POST", "transactions/commit", {"table-changes": [{"identifier": source, **setting("x")}]}, "bob"),
+        ask(nodes, "POST", "tables/rename", {"source": source, "destination": there}, "bob"),
+    ]
+    assert [each.status for each in refused] == [403, 403]
+    assert value(nodes, "private") is None
+
+
+def test_a_purge_spares_the_files_of_other_tables(nodes: ClosedNodes) -> None:
+    assert create(nodes, "swapped").status == 200
+    names = [{"namespace": ["db"], "name": name} for name in ("swapped", "old")]
+    assert ask(nodes, "POST", "tables/rename", {"source": names[0], "destination": names[1]}).status == 204
+    assert create(nodes, "swapped").status == 200
+    assert ask(nodes, "DELETE", "namespaces/db/tables/old?purgeRequested=true").status == 204
+    assert ask(nodes, "GET", "namespaces/db/tables/swapped").status == 200
+    twice = {
+        "name": "twin",
+        "metadata-location": ask(nodes, "GET", "namespaces/db/tables/swapped").json["metadata-location"],
+    }
+    assert ask(nodes, "POST", "namespaces/db/register", twice).status == 200
+    assert ask(nodes, "DELETE", "namespaces/db/tables/twin?purgeRequested=true").status == 400
+    assert create(nodes, "outer", location="s3://lake/db").status == 200
+    assert ask(nodes, "DELETE", "namespaces/db/tables/outer?purgeRequested=true").status == 400
+    assert ask(nodes, "GET", "namespaces/db/tables/swapped").status == 200
+    assert ask(nodes, "DELETE", "namespaces/db/tables/outer").status == 204
+
+
+def test_only_metadata_is_registered(nodes: ClosedNodes) -> None:
+    assert nodes.ask_as("alice", "PUT", "/lake/db/notes.txt", b"no table").status == 200
+    body = {"name": "notes", "metadata-location": "s3://lake/db/notes.txt"}
+    refused = ask(nodes, "POST", "namespaces/db/register", body)
+    assert refused.status == 400 and b"no table" not in refused.body
+
+
+def test_a_create_and_a_drop_that_come_again_have_the_first_answer(nodes: ClosedNodes) -> None:
+    keys = [{"Idempotency-Key": f"018f2c3a-0000-7000-8000-00000000010{number}"} for number in range(2)]
+    body = {"name": "twice", "schema": SCHEMA}
+    made = [ask(nodes, "POST", "namespaces/db/tables", body, headers=keys[0]) for _ in range(2)]
+    assert [each.status for each in made] == [200, 200] and made[0].json == made[1].json
+    dropped = [ask(nodes, "DELETE", "namespaces/db/tables/twice", headers=keys[1]) for _ in range(2)]
+    assert [each.status for each in dropped] == [204, 204]
+
+
+def test_a_table_moves_to_another_namespace_and_names_may_have_spaces(nodes: ClosedNodes) -> None:
+    assert ask(nodes, "POST", "namespaces", {"namespace": ["my db"]}).status == 200
+    assert create(nodes, "moving").status == 200
+    source, there = {"namespace": ["db"], "name": "moving"}, {"namespace": ["my db"], "name": "a+b c"}
+    assert ask(nodes, "POST", "tables/rename", {"source": source, "destination": there}).status == 204
+    assert ask(nodes, "GET", "namespaces/db/tables/moving").status == 404
+    for spelled in ("namespaces/my+db/tables/a%2Bb+c", "namespaces/my%20db/tables/a%2Bb%20c"):
+        assert ask(nodes, "POST", spelled, setting(spelled)).status == 200
+    absent = {"requirements": [], "updates": [{"action": "remove-properties", "removals": ["gone"]}]}
+    assert ask(nodes, "POST", "namespaces/my+db/tables/a%2Bb+c", absent).status == 200
+
+
+def test_the_loser_of_two_commits_to_different_branches_may_try_again(nodes: ClosedNodes) -> None:
+    assert create(nodes, "branched").status == 200
+
+    def append(number: int, branch: str, sequence: int, parent: int | None = None) -> Reply:
+        snapshot = {
+            "snapshot-id": number,
+            "sequence-number": sequence,
+            "timestamp-ms": 4102444800000 + number,
+            "manifest-list": f"s3://lake/db/branched/{number}.avro",
+            "summary": {"operation": "append"},
+            "schema-id": 0,
+        } | ({} if parent is None else {"parent-snapshot-id": parent})
+        updates = [
+            {"action": "add-snapshot", "snapshot": snapshot},
+            {"action": "set-snapshot-ref", "ref-name": branch, "type": "branch", "snapshot-id": number},
+        ]
+        return ask(nodes, "POST", "namespaces/db/tables/branched", {"requirements": [], "updates": updates})
+
+    assert append(1, "main", 1).status == 200
+    assert append(2, "left", 2, parent=1).status == 200
+    late = append(3, "right", 2, parent=1)
+    assert (late.status, late.json["error"]["type"]) == (409, "CommitFailedException")
+    assert append(3, "right", 3, parent=1).status == 200

@@ -1,0 +1,201 @@
+"""The log-authoritative tier on real nodes, while its archive, its disks, its log and its nodes fail."""
+
+import contextlib
+import os
+import signal
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from threading import Event
+
+import pytest
+from botocore.exceptions import BotoCoreError, ClientError
+
+from checker.verify import Options, verify
+from impl import metrics
+from impl.tests.moved import assert_moved, moved
+from integration.support.cluster import running, wait_until
+from integration.support.logged import Logged, contents, seq_of
+from integration.support.registries import redis_server
+from integration.support.s3_cluster import refused
+from tracegen.backends.spawning import free_ports
+
+pytestmark = pytest.mark.deep
+DURABLE = ("--appendonly", "yes", "--appendfsync", "always")
+
+
+def flip_a_bit(file: Path, offset: int) -> None:
+    content = bytearray(file.read_bytes())
+    content[offset] ^= 1
+    file.write_bytes(content)
+
+
+def test_while_the_archive_is_down_writes_go_on_until_the_log_is_full(tmp_path: Path) -> None:
+    with running(node := Logged(tmp_path, 1, settings={"bytes_max": 500_000, "fanout": 64})):
+        s3, written = node.client(), {"first": os.urandom(300_000)}
+        s3.create_bucket(Bucket="logged")
+        s3.put_object(Bucket="logged", Key="first", Body=written["first"])
+        node.await_shipped()
+        wait_until(lambda: node.status()["purged"] > 1)
+        (tmp_path / "archive").rename(tmp_path / "away")
+        (tmp_path / "archive").touch()
+        with refused("SlowDown", 503):
+            for number in range(20):
+                s3.put_object(Bucket="logged", Key=f"k{number}", Body=(body := os.urandom(60_000)))
+                written[f"k{number}"] = body
+        assert 5 < len(written) <= 11
+        assert s3.get_object(Bucket="logged", Key="k0")["Body"].read() == written["k0"]
+        wait_until(lambda: metrics.LOG_SHIPPING_ERRORS.name in moved(node.request("GET /_metrics").body))
+        lagging = node.request("GET /_metrics").body
+        assert_moved(lagging, metrics.LOG_LAG_BYTES, metrics.LOG_LAG_SECONDS, metrics.LOG_SHIPPING_ERRORS)
+        assert_moved(lagging, metrics.LOG_HOT_BYTES)
+        (tmp_path / "archive").unlink()
+        (tmp_path / "away").rename(tmp_path / "archive")
+        node.await_shipped()
+        assert contents(s3) == written
+
+
+def test_rot_in_the_hot_tier_is_healed_and_rot_in_the_archive_is_reported(tmp_path: Path) -> None:
+    settings = {"hot_bytes": 10**8, "pool_bytes": 50_000, "fanout": 64}
+    with running(node := Logged(tmp_path, 1, settings=settings, wal={"segment_bytes": 20_000})):
+        s3, written = node.client(), {f"k{number}": os.urandom(50_000) for number in range(8)}
+        s3.create_bucket(Bucket="logged")
+        for key, body in written.items():
+            s3.put_object(Bucket="logged", Key=key, Body=body)
+        node.await_shipped()
+        node.kill("n1")
+        flip_a_bit(node.disk("n1") / "hot/pages-000000000001.dat", 100)
+        node.start("n1")
+        wait_until(lambda: node.status()["applied"] == node.status()["last"])
+        assert contents(s3) == written
+        assert node.amberio("log", "drill").code == 0
+        rotten = max((tmp_path / "archive").rglob("*segment-*"), key=lambda file: file.stat().st_size)
+        flip_a_bit(rotten, 1000)
+        drilled = node.amberio("log", "drill")
+        assert drilled.code == 1 and "wal/segment-" in drilled.out and "NOT RESTORABLE" in drilled.out
+        assert b"the restore drill has failed" in node.request("GET /_health").body
+        assert_moved(node.request("GET /_metrics").body, metrics.LOG_REBUILDS, metrics.LOG_DRILL_PROBLEMS)
+
+
+@pytest.mark.parametrize("is_stale", [False, True], ids=["lost", "stale"])
+def test_the_runs_outlive_a_manifest_that_does_not_name_them(tmp_path: Path, is_stale: bool) -> None:
+    def manifest() -> dict[Path, bytes]:
+        return {file: file.read_bytes() for file in (tmp_path / "archive").rglob("manifest*")}
+
+    def restart_with(files: dict[Path, bytes]) -> None:
+        for file in manifest():
+            file.unlink()
+        for file, content in files.items():
+            file.write_bytes(content)
+        node.start("n1")
+
+    with running(node := Logged(tmp_path, 1, settings={"fanout": 64})):
+        s3, written = node.client(), {"key": os.urandom(300_000)}
+        s3.create_bucket(Bucket="logged")
+        node.await_shipped()
+        s3.put_object(Bucket="logged", Key="key", Body=written["key"])
+        node.await_shipped()
+        wait_until(lambda: node.status()["purged"] > 1)
+        node.kill("n1")
+        before_compaction = manifest()
+        node.settings = {"fanout": 2}
+        node.start("n1")
+        wait_until(lambda: node.status()["runs"] <= 2 and not any((tmp_path / "archive").rglob("segment-0000000001-*")))
+        node.kill("n1")
+        runs, newest = list((tmp_path / "archive").rglob("level-*")), manifest()
+        node.settings = {"fanout": 64}  # or it would fail to compact the missing runs, and get no further
+        restart_with(before_compaction if is_stale else {})
+        wait_until(lambda: "no run is deleted" in node.log("n1") or not all(map(Path.exists, runs)))
+        assert runs and all(map(Path.exists, runs))
+        node.kill("n1")
+        restart_with(newest)
+        assert contents(s3) == written
+
+
+@contextlib.contextmanager
+def three_nodes(root: Path, backend: str) -> Iterator[tuple[Logged, int | None]]:
+    """A cluster in which n3 is a follower, and the process id of its log if that is ours."""
+    common = {"followers": ["n3"], "backend": backend, "hot_bytes": 5000, "trace_file": str(root / "log.ndjson")}
+    common |= {"follower_lag_s": 600}
+    with contextlib.ExitStack() as stack:
+        if backend == "redis":
+            url = stack.enter_context(redis_server(root, *DURABLE)).url
+            nodes, pid = Logged(root, 3, settings=common | {"url": url}), None
+        else:
+            nodes = Logged(root, 3, settings=common | {"address": f"127.0.0.1:{free_ports(1)[0]}"})
+            pid = stack.enter_context(nodes.log_server()).pid
+        yield stack.enter_context(running(nodes)), pid
+
+
+@pytest.mark.parametrize("backend", ["server", "redis"])
+def test_no_increment_is_lost_and_the_past_stays_while_the_shipper_is_killed(tmp_path: Path, backend: str) -> None:
+    """Clients increment a counter through all nodes. What each wrote must be there at its sequence number, for ever;
+    and TLC must accept what the nodes did.
+    """
+    values: dict[int, int] = {}
+    is_over = Event()
+
+    def increment(node: str) -> None:
+        s3 = nodes.client(node)
+        while not is_over.wait(0.02):
+            with contextlib.suppress(ClientError, BotoCoreError):
+                found = s3.get_object(Bucket="logged", Key="counter")
+                value = int(found["Body"].read()) + 1
+                written = s3.put_object(Bucket="logged", Key="counter", Body=b"%d" % value, IfMatch=found["ETag"])
+                values[seq_of(written)] = value
+
+    def await_progress() -> None:
+        count = len(values)
+        wait_until(lambda: len(values) > count + 10)
+
+    with three_nodes(tmp_path, backend) as (nodes, log_pid), ThreadPoolExecutor(3) as clients:
+        nodes.client().create_bucket(Bucket="logged")
+        nodes.client().put_object(Bucket="logged", Key="counter", Body=b"0")
+        running_clients = [clients.submit(increment, name) for name in nodes.names]
+        try:
+            await_progress()
+            shipper = next(name for name in nodes.names if nodes.status(name)["role"] == "shipper")
+            term = nodes.status()["term"]
+            nodes.kill(shipper)
+            wait_until(lambda: nodes.status("n3")["term"] > term)
+            await_progress()
+            nodes.start(shipper)
+            if log_pid is not None:
+                follower = nodes.client("n3", min_seq=max(values))
+                follower.head_object(Bucket="logged", Key="counter")
+                os.kill(log_pid, signal.SIGSTOP)
+                with refused("ServiceUnavailable"):
+                    nodes.client(shipper).get_object(Bucket="logged", Key="counter")
+                assert follower.head_object(Bucket="logged", Key="counter"), "it need not ask the log"
+                os.kill(log_pid, signal.SIGCONT)
+            await_progress()
+        finally:
+            is_over.set()
+        assert [each.result() for each in running_clients] == [None] * 3
+        in_order = [values[seq] for seq in sorted(values)]
+        assert in_order == sorted(set(in_order))
+        nodes.await_shipped()
+        for place, seq in enumerate(sorted(values)[::4]):
+            past = nodes.client(nodes.names[place % 3], at_seq=seq)
+            assert int(past.get_object(Bucket="logged", Key="counter")["Body"].read()) == values[seq]
+        assert nodes.json("log", "drill")["problems"] == []
+    nodes.write_run()
+    verdict = verify(tmp_path, Options(jvms=1))
+    assert verdict.status == "accepted", verdict
+
+
+def test_a_follower_outside_the_cluster_serves_what_it_is_asked_to_have(tmp_path: Path) -> None:
+    settings = {"backend": "server", "address": f"127.0.0.1:{free_ports(1)[0]}"}
+    primary = Logged(tmp_path, 1, settings=settings)
+    (tmp_path / "follower").mkdir()
+    same_archive = {"archive": primary.sections()["archive"]}
+    follower = Logged(tmp_path / "follower", 1, more=same_archive, settings=settings | {"followers": ["n1"]})
+    with primary.log_server(), running(primary):
+        s3 = primary.client()
+        s3.create_bucket(Bucket="logged")
+        s3.put_object(Bucket="logged", Key="shipped", Body=b"old")
+        primary.await_shipped()
+        with running(follower):
+            seq = seq_of(s3.put_object(Bucket="logged", Key="new", Body=b"new"))
+            assert contents(follower.client(min_seq=seq)) == {"new": b"new", "shipped": b"old"}
+            assert follower.status()["role"] == "follower"

@@ -1,0 +1,158 @@
+"""The commands that the documents show exist, and take these arguments. Those of the overview pages work.
+
+`test_tutorial.py` runs those of the tutorial, and `integration/admin/test_quickstart.py` starts servers.
+"""
+
+import json
+import re
+import shlex
+from collections.abc import Iterable, Iterator
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+import jsonschema
+import pytest
+import typer
+
+import checker.cli.main
+import tracegen.cli.main
+from impl.config.file import settings_of
+from impl.config.yaml_reader import read_yaml
+from impl.server import command_line
+from impl.server.program import PROGRAM
+from integration.project.test_documents import DOCUMENTS, ROOT
+from integration.support.clone import Clone
+
+BLOCK = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+INLINE = re.compile(r"(?<!`)`([^`\n]+)`(?!`)")
+OURS = re.compile(r"(?:[A-Z_]+=\S+ +)*(?:\.venv/bin/)?(tracegen|checker|make|amberio|python -m impl\.\w+) +(.*)")
+OF_SERVER = re.compile(r"(?:start|join|drain|undrain|quickstart) .+")
+"""How the documents call a command of the server in a sentence."""
+APPS = {
+    "tracegen": tracegen.cli.main.app,
+    "checker": checker.cli.main.app,
+}
+TARGETS = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE))
+
+
+OVERVIEW = "".join(
+    (ROOT / name).read_text(encoding="utf-8")
+    for name in ("README.md", "docs/reference/commands.md", "docs/tutorial/cluster.md")
+)
+QUICK = ("tracegen list", "python -m impl.server --help")
+ELSEWHERE = {
+    "make test": ".ci/run",
+    "make image": "tracegen/tests/test_docker_run.py",
+    "amberio quickstart": "integration/admin/test_quickstart.py",
+    "python -m impl.server start": "integration/support/cluster.py",
+    "python -m impl.server join": "integration/cluster/test_joining.py",
+    "python -m impl.server drain": "integration/cluster/test_liveness.py",
+    "tracegen run minority-partition --seed 7": "integration/project/test_tutorial.py",
+    "tracegen run minority-partition --backend docker": "tracegen/tests/test_docker_run.py",
+    "checker verify": "integration/project/test_tutorial.py",
+    "checker new-spec": "checker/tests/test_new_spec.py",
+    "checker history": "checker/tests/history/test_command.py",
+    "checker model": "checker/tests/test_model.py",
+    "tracegen sim --seeds": "tracegen/tests/test_swarm.py",
+    "tracegen sim --cluster": "integration/harness/test_dask_cluster.py",
+    "tracegen behaviours": "tracegen/tests/test_behaviours.py",
+    "tracegen soak": "tracegen/tests/test_soak.py",
+    "tracegen replay": "tracegen/tests/test_soak.py",
+    "tracegen rejudge": "tracegen/tests/test_soak.py",
+    "tracegen mutants": "tracegen/tests/test_mutants.py",
+    "tracegen s3": "tracegen/tests/test_certificate.py",
+    "tracegen system": "tracegen/tests/test_systems.py",
+}
+"""Commands, by their beginning, that need more than a shell, or hours; and what runs them, or does the same."""
+
+
+def called(lines: Iterable[str]) -> Iterator[tuple[str, list[str]]]:
+    """Each call of one of our programs, with its arguments."""
+    for line in lines:
+        for part in line.split("&&"):
+            if found := OURS.fullmatch(part.strip()):
+                yield found[1], shlex.split(found[2], comments=True)
+
+
+def shown_in(text: str) -> list[str]:
+    """The lines of the blocks of a document that have no language: commands, and what they print."""
+    blocks = [block.replace("\\\n", " ") for language, block in BLOCK.findall(text) if not language]
+    return [line for block in blocks for line in block.splitlines()]
+
+
+@cache
+def commands_of(program: str) -> Any:
+    if program not in APPS:
+        return command_line.commands().commands
+    return typer.main.get_command(APPS[program]).commands  # type: ignore[attr-defined]
+
+
+def refusal(program: str, arguments: list[str]) -> str:
+    """Why the program does not take these arguments, or ""."""
+    if program == "make":
+        return ", ".join({argument for argument in arguments if "=" not in argument} - TARGETS)
+    command, *rest = command_line.with_command(arguments) if program in (PROGRAM, "amberio") else arguments
+    try:
+        if command not in ("--help", *command_line.COMPLETION):
+            found = commands_of(program)[command]
+            while hasattr(found, "commands") and rest:
+                found = found.commands[rest.pop(0)]
+            if not hasattr(found, "commands"):
+                found.make_context(command, rest)
+    except Exception as error:
+        return f"{type(error).__name__} {error}"
+    return ""
+
+
+@pytest.mark.parametrize("document", DOCUMENTS, ids=lambda file: str(file.relative_to(ROOT)))
+def test_a_command_in_a_document_takes_these_arguments(document: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """In a sentence, a command may lack what it needs."""
+    monkeypatch.setenv("AMBERIO_ENDPOINT", "http://127.0.0.1:8080")
+    text = document.read_text(encoding="utf-8")
+    assert [(*call, why) for call in called(shown_in(text)) if (why := refusal(*call))] == []
+    inline = [f"python -m impl.server {code}" if OF_SERVER.fullmatch(code) else code for code in INLINE.findall(text)]
+    wrong = [(*call, why) for call in called(inline) if (why := refusal(*call))]
+    assert [each for each in wrong if "MissingParameter" not in each[2]] == []
+
+
+NODE = {"node_id": "n1", "bind_addr": "127.0.0.1:8080", "tls_bind_addr": "127.0.0.1:8443", "disks": [{"path": "/disk"}]}
+TLS = {"certificate_file": "node.pem", "key_file": "node.key"}
+
+
+@pytest.mark.parametrize("document", DOCUMENTS, ids=lambda file: str(file.relative_to(ROOT)))
+def test_a_configuration_in_a_document_can_be_read(document: Path) -> None:
+    text = document.read_text(encoding="utf-8")
+    schema = jsonschema.Draft202012Validator(
+        json.loads((ROOT / "docs/reference/configuration.schema.json").read_bytes())
+    )
+    environment = dict.fromkeys(re.findall(r"\$\{(\w+)\}", text), "eight-letters-at-least") | {"SECRET": "a-secret"}
+    for language, block in BLOCK.findall(text):
+        tree = read_yaml(block) if language == "yaml" else {}
+        assert isinstance(tree, dict)
+        rest = {} if "initial_cluster" in tree else {"initial_cluster": {"nodes": [NODE]}, "tls": TLS}
+        if not tree.keys() & {"keys", "jobs", "include"}:  # access keys, a GitHub workflow, a GitLab pipeline
+            settings_of({"auth": {"cluster_secret": "${SECRET}"}} | rest | tree, environment, document.name)
+            schema.validate(tree)
+
+
+def of_overview() -> Iterator[Any]:
+    """The commands of the overview pages that nothing else runs."""
+    for program, arguments in called(shown_in(OVERVIEW)):
+        command = shlex.join([*program.split(), *arguments])
+        if not command.startswith(tuple(ELSEWHERE)):
+            yield pytest.param(command, marks=() if command in QUICK else pytest.mark.deep)
+
+
+@pytest.mark.parametrize("command", tuple(of_overview()))
+def test_a_command_of_the_overview_works(command: str, tmp_path: Path) -> None:
+    typed = command.replace("make ", "make -o .venv/.ready ") if command.startswith("make ") else f".venv/bin/{command}"
+    ended = Clone(tmp_path).run(typed)
+    assert ended.returncode == 0, ended.stdout + ended.stderr
+
+
+def test_what_runs_the_other_commands_of_the_overview_is_there() -> None:
+    shown = [shlex.join([*program.split(), *arguments]) for program, arguments in called(shown_in(OVERVIEW))]
+    for beginning, file in ELSEWHERE.items():
+        assert any(command.startswith(beginning) for command in shown), f"no overview has {beginning} any more"
+        assert (ROOT / file).exists()

@@ -1,0 +1,50 @@
+"""The files that the documents link to exist, and so do the functions that they name there."""
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tracegen.cli.ci_job import SUMMARY
+
+ROOT = Path(__file__).resolve().parents[2]
+OF_OTHERS = {".venv", ".venv-clients", "build", "runs"}
+DOCUMENTS = sorted(
+    file
+    for place in ROOT.iterdir()
+    if place.name not in OF_OTHERS
+    for file in (place.rglob("*.md") if place.is_dir() else (place,))
+    if file.suffix == ".md"
+)
+LINK = re.compile(r"\]\(([^)#\s]+)[^)]*\)")
+CITED = re.compile(r"https://\S+|\b([\w-]+\.md)\b")
+"""The name of a document; a URL matches without one."""
+DEFINED = re.compile(r"`([\w./]+\.py)` `([\w.]+)`")
+
+
+def linked(document: Path) -> Iterator[Path]:
+    for target in LINK.findall(document.read_text(encoding="utf-8")):
+        if "://" not in target:
+            yield document.parent / target
+
+
+@pytest.mark.parametrize("document", DOCUMENTS, ids=lambda file: str(file.relative_to(ROOT)))
+def test_links_lead_somewhere(document: Path) -> None:
+    assert [str(target) for target in linked(document) if not target.exists()] == []
+
+
+@pytest.mark.parametrize("document", DOCUMENTS, ids=lambda file: str(file.relative_to(ROOT)))
+def test_functions_are_defined_where_documents_place_them(document: Path) -> None:
+    for file, name in DEFINED.findall(document.read_text(encoding="utf-8")):
+        source = (ROOT / file).read_text(encoding="utf-8")
+        for part in name.split("."):
+            assert re.search(rf"^ *(async )?(def|class) {part}\b", source, re.MULTILINE), f"{file} has no {name}"
+
+
+def test_no_source_cites_a_document_that_is_not_in_the_repository() -> None:
+    known = {document.name for document in DOCUMENTS} | {SUMMARY}
+    packages = ("impl", "checker", "tracegen", "integration", "ci")
+    files = [*DOCUMENTS, *(file for package in packages for file in (ROOT / package).rglob("*.py"))]
+    cited = [(file, name) for file in files for name in CITED.findall(file.read_text(encoding="utf-8"))]
+    assert [(file, name) for file, name in cited if name and name not in known] == []

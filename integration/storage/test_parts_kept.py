@@ -1,0 +1,144 @@
+"""A node's disk holds just the parts that its heads name: bad ones are restored, unnamed ones go (B2, B5)."""
+
+import hashlib
+import re
+import sqlite3
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pytest
+
+from integration.support.cluster import Nodes, blob, read_files, running, wait_until
+
+pytestmark = pytest.mark.gate
+
+LARGE = bytes(range(256)) * 400
+GRACE_S = 3.0
+"""No upload may take longer."""
+
+
+@dataclass
+class KeepingNodes(Nodes):
+    """A cluster with these settings for the upkeep of parts."""
+
+    healing: Mapping[str, object] = field(default_factory=dict)
+
+    def sections(self) -> dict[str, object]:
+        return {"healing": dict(self.healing), "s3": {"anonymous": True}}
+
+    def counted(self, node: str, prefix: str) -> dict[str, float]:
+        """The counters in a node's metrics whose names begin with this prefix."""
+        text = self.ask(node, "GET", "/_metrics").body.decode()
+        return {name: float(value) for name, value in re.findall(rf"^{prefix}_(\w+)_total (\S+)", text, re.MULTILINE)}
+
+    def parts(self, node: str) -> dict[str, Path]:
+        return {file.name: file for file in self.disk(node).glob("slots/*/parts/*")}
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KeepingNodes]:
+    healing = {"every_s": 600, "parts_every_s": 0.2, "parts_grace_s": GRACE_S, "scrub_bytes_per_s": 64 * 1024 * 1024}
+    limits = {"cache_bytes": 1}  # so that reads go to the database
+    with running(KeepingNodes(tmp_path_factory.mktemp("kept"), 3, limits=limits, healing=healing)) as started:
+        assert isinstance(started, KeepingNodes)
+        yield started
+
+
+def digest(body: bytes) -> str:
+    return hashlib.sha256(body).hexdigest()
+
+
+def test_a_part_that_rots_or_vanishes_is_had_anew_though_nobody_reads_it(nodes: KeepingNodes) -> None:
+    rotten, lost = LARGE + b"rotten", LARGE + b"lost"
+    for path, body in (("rotten", rotten), ("lost", lost)):
+        assert nodes.put("n1", path, body).status == 201
+    nodes.wait_until_replicated("rotten", "lost")
+    files = nodes.parts("n2")
+    files[digest(rotten)].write_bytes(rotten[:-1] + b"!")
+    files[digest(lost)].unlink()
+    wait_until(lambda: read_files(nodes.disk("n2"), "slots/*/parts/*").get(files[digest(lost)]) == lost)
+    wait_until(lambda: read_files(nodes.disk("n2"), "slots/*/parts/*").get(files[digest(rotten)]) == rotten)
+    assert (nodes.disk("n2") / "rotten" / digest(rotten)).exists(), "the rotten file is kept for diagnosis"
+    wait_until(lambda: nodes.counted("n2", "amberio_scrub")["repaired"] == 1)
+    wait_until(lambda: nodes.counted("n2", "amberio_scrub")["bytes"] >= len(lost))
+    assert nodes.counted("n2", "amberio_scrub")["rotten"] == 1
+
+
+def test_a_small_body_that_rots_in_its_row_is_written_anew(nodes: KeepingNodes) -> None:
+    body = b"a body that rides in the head"
+    assert nodes.put("n1", "small", body).status == 201
+    assert nodes.ask("n1", "PUT", "/bucket").status == 200
+    assert nodes.ask("n1", "PUT", "/bucket/small", body).status == 200
+    for path in ("small", "bucket/small"):
+        nodes.wait_until_replicated(path)
+        nodes.put("n3", "another", b"the one that n3 has in memory")
+        nodes.wait_until_replicated("another")
+        before = nodes.counted("n3", "amberio_registers")["recovered"]
+        with sqlite3.connect(nodes.disk("n3") / "registers.db", timeout=20) as database:
+            database.execute("UPDATE registers SET body = ? WHERE path = ?", (body[:-1] + b"!", path))
+        database.close()
+        wait_until(lambda before=before: nodes.counted("n3", "amberio_registers")["recovered"] > before)
+        with sqlite3.connect(nodes.disk("n3") / "registers.db", timeout=20) as database:
+            assert database.execute("SELECT body FROM registers WHERE path = ?", (path,)).fetchone() == (body,)
+        database.close()
+
+
+def see_a_part_collected(nodes: KeepingNodes, path: str) -> None:
+    """Write and delete an object, and wait until its part is gone everywhere, and with it all older garbage."""
+    body = LARGE + path.encode()
+    assert nodes.put("n1", path, body).status == 201
+    nodes.wait_until_replicated(path)
+    assert nodes.delete("n2", path).status == 200
+    wait_until(lambda: all(digest(body) not in nodes.parts(node) for node in nodes.names))
+    passes = {node: nodes.counted(node, "amberio_gc")["looks"] for node in nodes.names}
+    wait_until(lambda: all(nodes.counted(node, "amberio_gc")["looks"] > passes[node] for node in nodes.names))
+
+
+def test_what_no_head_names_any_more_goes_after_the_grace_time_and_all_else_stays(nodes: KeepingNodes) -> None:
+    kept, older = LARGE + b"kept", LARGE + b"older"
+    assert nodes.put("n1", "stays", kept).status == 201
+    for body in (older, b"new"):
+        assert nodes.ask("n1", "PUT", blob("versions") + "?versioned=true", body).status == 201
+    began = nodes.ask("n1", "POST", "/bucket/whole?uploads").body.decode()
+    (upload,) = re.findall("<UploadId>(.*)</UploadId>", began)
+    part = LARGE + b"part"
+    sent = nodes.ask("n1", "PUT", f"/bucket/whole?partNumber=1&uploadId={upload}", part)
+    assert sent.status == 200
+    see_a_part_collected(nodes, "goes")
+    for node in nodes.names:
+        assert {digest(kept), digest(older), digest(part)} <= nodes.parts(node).keys()
+        assert nodes.counted(node, "amberio_parts")["collected"] >= 1
+    named = f"<Part><PartNumber>1</PartNumber><ETag>{sent.headers['etag']}</ETag></Part>"
+    document = f"<CompleteMultipartUpload>{named}</CompleteMultipartUpload>"
+    assert nodes.ask("n3", "POST", f"/bucket/whole?uploadId={upload}", document.encode()).status == 200
+    see_a_part_collected(nodes, "goes-too")
+    assert nodes.ask("n2", "GET", "/bucket/whole").body == part
+    assert nodes.get("n2", "stays").body == kept
+    assert nodes.ask("n2", "GET", blob("versions") + "?version=1").body == older
+
+
+@pytest.mark.parametrize("reader", ["n1", "n3"])
+def test_a_replica_that_a_read_finds_behind_heals_that_path(nodes: KeepingNodes, reader: str) -> None:
+    """The row is deleted behind the node's back, so its digests show nothing missing: only a read can find out."""
+    path = f"behind/{reader}"
+    assert nodes.put("n1", path, b"here").status == 201
+    nodes.wait_until_replicated(path)
+    with sqlite3.connect(nodes.disk("n3") / "registers.db", timeout=20) as database:
+        database.execute("DELETE FROM registers WHERE path = ?", (path,))
+    database.close()
+    assert nodes.put("n3", "another", b"the one that n3 has in memory").status in (200, 201)
+    nodes.wait_until_replicated("another")
+    before = nodes.counted(reader, "amberio_read_repair")["found"]
+    assert nodes.get(reader, path).body == b"here"
+    wait_until(lambda: row(nodes, "n3", path))
+    assert nodes.counted(reader, "amberio_read_repair")["found"] > before
+    wait_until(lambda: nodes.counted("n3", "amberio_healing")["healed"] >= 1)
+
+
+def row(nodes: KeepingNodes, node: str, path: str) -> object:
+    """The path's row in a node's own database, or None."""
+    with sqlite3.connect(nodes.disk(node) / "registers.db", timeout=20) as database:
+        found = database.execute("SELECT accepted_node FROM registers WHERE path = ?", (path,)).fetchone()
+    database.close()
+    return found

@@ -1,0 +1,107 @@
+"""Nodes that serve gRPC, and a Python client whose code protoc generates from `mems3.proto`, as a user's would be."""
+
+import os
+import select
+import socket
+import threading
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from typing import Any
+
+os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # tests fork only to start programs
+
+import grpc
+import pytest
+from google.protobuf.message_factory import GetMessageClass
+
+from impl.api.grpc.schema import PROTO
+from integration.support.s3_cluster import KEYS, S3Nodes
+
+with pytest.MonkeyPatch.context() as patch:
+    patch.syspath_prepend(PROTO.parent)
+    messages, services = grpc.protos_and_services(PROTO.name)
+METHODS = messages.DESCRIPTOR.services_by_name["ObjectStore"].methods_by_name
+OPTIONS = (("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1))
+PATIENCE_S = 60.0
+
+
+def credentials(key: str) -> dict[str, str]:
+    """The metadata that authenticates one of KEYS."""
+    return {"x-access-key": key, "x-secret-key": KEYS[key]}
+
+
+class Client:
+    """Calls methods by name, with this metadata. Messages are given by their fields."""
+
+    def __init__(self, channel: grpc.Channel, metadata: Mapping[str, str]) -> None:
+        self.channel = channel
+        self._stub = services.ObjectStoreStub(channel)
+        self._options = {"metadata": tuple(metadata.items()), "timeout": PATIENCE_S}
+
+    def call(self, method: str, path: str = "", **fields: object) -> Any:
+        """A call with one request. `path` is `bucket/key`."""
+        request = GetMessageClass(METHODS[method].input_type)(**_named(path), **fields)
+        return getattr(self._stub, method)(request, **self._options)
+
+    def upload(self, path: str, pieces: Iterable[bytes], **fields: object) -> grpc.Future:
+        """Begin a PutObjectStream."""
+
+        def requests() -> Iterator[Any]:
+            yield messages.PutObjectRequest(**_named(path), **fields)
+            yield from (messages.PutObjectRequest(data=piece) for piece in pieces)
+
+        return self._stub.PutObjectStream.future(requests(), **self._options)
+
+
+def _named(path: str) -> dict[str, object]:
+    bucket, _, key = path.partition("/")
+    return {"object": {"bucket": bucket, "key": key}} if path else {}
+
+
+def channel_to(port: int) -> grpc.Channel:
+    return grpc.insecure_channel(f"127.0.0.1:{port}", OPTIONS)
+
+
+@contextmanager
+def from_address(source_ip: str, port: int) -> Iterator[int]:
+    """A port that forwards one connection to `port`, from another address: grpcio's client cannot choose its own."""
+
+    def forward() -> None:
+        near, _ = listening.accept()
+        with near, socket.create_connection(("127.0.0.1", port), None, (source_ip, 0)) as far, suppress(OSError):
+            while piece := (source := select.select([near, far], [], [])[0][0]).recv(65536):
+                (far if source is near else near).sendall(piece)
+
+    with socket.create_server(("127.0.0.1", 0)) as listening:
+        threading.Thread(target=forward, daemon=True).start()
+        yield listening.getsockname()[1]
+
+
+@dataclass
+class GrpcNodes(S3Nodes):
+    """A cluster that serves gRPC on the port of S3. `more` are further sections."""
+
+    s3: Mapping[str, object] | None = field(default_factory=lambda: {"simple_keys": True})
+    more: Mapping[str, object] = field(default_factory=dict)
+
+    def sections(self) -> dict[str, object]:
+        return {**super().sections(), "grpc": {"enabled": True}, **self.more}
+
+    def grpc(self, node: str = "n1", metadata: Mapping[str, str] | None = None) -> Client:
+        """A client on a connection of its own; Alice's, unless there is other metadata."""
+        return Client(channel_to(self.ports[node]), credentials("AKIAALICE") if metadata is None else metadata)
+
+    def scrape(self, node: str = "n1") -> bytes:
+        return self.ask(node, "GET", "/_metrics").body
+
+
+@contextmanager
+def status(name: str, code: str = "") -> Iterator[dict[str, str]]:
+    """Check that the body ends with this gRPC status, and S3's `code`. Afterwards the dictionary has the trailers."""
+    trailers: dict[str, str] = {}
+    with pytest.raises(grpc.RpcError) as raised:
+        yield trailers
+    trailers.update(raised.value.trailing_metadata())
+    assert raised.value.code().name == name, raised.value
+    assert not code or trailers["x-amberio-code"] == code, raised.value

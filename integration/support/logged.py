@@ -1,0 +1,78 @@
+"""Real nodes with a log-authoritative tier, and the servers of its log."""
+
+import json
+import subprocess
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Any
+
+from integration.support.administered import Administered
+from integration.support.cluster import wait_until
+from integration.support.s3_cluster import S3Nodes
+
+BRISK = {"ship_every_s": 0.05, "lease_s": 1, "trim_after_s": 0.1, "fanout": 3, "hot_bytes": 100_000}
+"""So that a test of some seconds is shipped, trimmed, compacted and purged."""
+
+
+@dataclass
+class Logged(Administered):
+    """The log decides the buckets `logged` and `other`. `settings` are added to `log`, and `wal` is `storage.wal`."""
+
+    settings: Mapping[str, object] = field(default_factory=dict)
+    wal: Mapping[str, object] = field(default_factory=dict)
+
+    def sections(self) -> dict[str, object]:
+        log = {"backend": "file", "directory": str(self.root / "log"), "buckets": ["logged", "other"], **BRISK}
+        return super().sections() | {"log": log | dict(self.settings), "storage": {"wal": dict(self.wal)}}
+
+    def client(self, node: str = "n1", account: str = "root", **headers: object) -> Any:
+        """A boto3 client without retries, which sends `x-amberio-NAME` with each request."""
+        key = f"AKIA{account.upper()}"
+        client = S3Nodes.client(self, node, key, f"{key}-secret")  # type: ignore[arg-type]  # it needs only the ports
+
+        def add(request: Any, **_: object) -> None:
+            for name, value in headers.items():
+                request.headers[f"x-amberio-{name.replace('_', '-')}"] = str(value)
+
+        client.meta.events.register("before-sign.s3", add)
+        return client
+
+    def status(self, at: str = "n1") -> Any:
+        """What `amberio log status` shows."""
+        return self.request("GET /_admin/v1/log", at=at).json
+
+    def await_shipped(self, at: str = "n1") -> None:
+        """Wait until the archive has all entries, and the log none."""
+        wait_until(lambda: (status := self.status(at)).get("last", -1) == status.get("trimmed"))
+
+    @contextmanager
+    def log_server(self) -> Iterator["subprocess.Popen[bytes]"]:
+        """Run `amberio log serve`; it is killed at the end."""
+        command = [sys.executable, "-m", "impl.server", "log", "serve", "--config", str(self.config("n1"))]
+        with subprocess.Popen(command, stdout=subprocess.PIPE) as server:
+            try:
+                assert server.stdout is not None and b"serving" in server.stdout.readline()
+                yield server
+            finally:
+                server.kill()
+
+    def write_run(self) -> None:
+        """Make the nodes' directory a run that `checker verify` can judge by its `log.ndjson`."""
+        (self.root / "run.json").write_text(
+            json.dumps({"manifest": "spec/logtiering/manifest.toml", "traces_only": True})
+        )
+
+
+def seq_of(answer: Any) -> int:
+    """The sequence number in an answer to boto3."""
+    return int(answer["ResponseMetadata"]["HTTPHeaders"]["x-amberio-seq"])
+
+
+def contents(client: Any, bucket: str = "logged") -> dict[str, bytes]:
+    """All objects of a bucket, listed in small pages."""
+    pages = client.get_paginator("list_objects_v2").paginate(Bucket=bucket, PaginationConfig={"PageSize": 7})
+    keys = [each["Key"] for page in pages for each in page.get("Contents", ())]
+    assert keys == sorted(set(keys))
+    return {key: client.get_object(Bucket=bucket, Key=key)["Body"].read() for key in keys}

@@ -1,0 +1,67 @@
+"""Programs from Debian and conda-forge that tests need: real servers, and clients that pip does not have."""
+
+import shutil
+import subprocess
+import tempfile
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).resolve().parents[2]
+INSTALL_S = 300.0
+
+
+@cache
+def _why_not(*commands: str) -> str | None:
+    """Why these commands are missing, or None if they are not. Installs them where that is allowed."""
+    done = subprocess.run(
+        [ROOT / "ci" / "debian-packages", *commands], capture_output=True, text=True, timeout=INSTALL_S, check=False
+    )
+    return None if done.returncode == 0 else done.stdout.strip() or done.stderr.strip()
+
+
+def need(*commands: str) -> None:
+    """Skip the test, with the reason, if these commands are missing. See ci/debian-packages."""
+    reason = _why_not(*commands)
+    if reason is not None:
+        pytest.skip(reason)
+
+
+def unpacked(*packages: str) -> Path:
+    """A directory with the files of these Debian packages, which are not installed. Skips the test if apt has none.
+
+    All are of the version that apt offers for the first one, so they fit together whatever this machine has installed.
+    """
+    place = ROOT / ".venv-clients" / packages[0]
+    script = """
+        version=$(apt-cache show --no-all-versions "$1" | sed -n 's/^Version: //p')
+        apt-get download "${@/%/=$version}"
+        for file in *.deb; do dpkg-deb --extract "$file" files; done
+    """
+    if not place.exists():
+        place.parent.mkdir(exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=place.parent) as scratch:
+            command = ["bash", "-euc", script, "unpack", *packages]
+            done = subprocess.run(command, cwd=scratch, capture_output=True, text=True, timeout=INSTALL_S, check=False)
+            if done.returncode != 0:
+                pytest.skip(f"{', '.join(packages)} cannot be downloaded: {done.stderr.strip()}")
+            Path(scratch, "files").rename(place)
+    return place
+
+
+def from_conda_forge(command: str, package: str = "", pattern: str = "") -> str:
+    """The path of a program that Debian lacks. Installs it with micromamba, or skips the test.
+
+    By default, its `package` has its name, and the `pattern` of its file there is `bin/COMMAND`.
+    """
+    package, pattern = package or command, pattern or f"bin/{command}"
+    place = ROOT / ".venv-clients" / package
+    found = shutil.which(command) or next(place.glob(pattern), None)
+    if found is None and shutil.which("micromamba"):
+        create = ["micromamba", "create", "--yes", "--prefix", str(place), "--channel", "conda-forge", package]
+        subprocess.run(create, capture_output=True, timeout=INSTALL_S, check=False)
+        found = next(place.glob(pattern), None)
+    if found is None:
+        pytest.skip(f"{command} is not installed, and micromamba is missing or cannot install it")
+    return str(found)

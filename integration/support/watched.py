@@ -1,0 +1,120 @@
+"""A cluster with everything that has metrics, whose upkeep runs often, and a workload that touches most of it."""
+
+import json
+import os
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+from impl.access.auth.stages import SAMPLE_EVERY
+from impl.metrics import Family
+from impl.tests.moved import moved
+from integration.support.grpc_client import PATIENCE_S, GrpcNodes, credentials
+from integration.support.s3_cluster import KEYS
+
+PART_BYTES = 100_000
+ROOT_KEY = {"access_key_id": "AKIAROOT", "secret": "root-secret", "token": "root-token-0123456789", "root": True}
+
+
+@dataclass
+class WatchedNodes(GrpcNodes):
+    """Nodes with two disks each. They archive all paths except those below `local/`."""
+
+    @property
+    def archive(self) -> Path:
+        return self.root / "archive"
+
+    def sections(self) -> dict[str, object]:
+        self.archive.mkdir(exist_ok=True)
+        archive = {
+            "archive_type": "directory",
+            "directory": {"path": str(self.archive)},
+            "mode": "write_back",
+            "rules": [{"prefix": "local/", "mode": "none"}],
+            "request_life_s": 2,
+            "evict_above_bytes": 1,
+        }
+        often = ("every_s", "parts_every_s", "tombstones_every_s", "tombstone_grace_s")
+        healing = dict.fromkeys(often, 0.5) | {"parts_grace_s": 3, "scrub_bytes_per_s": 4 * PART_BYTES}
+        sections, keys = super().sections(), self.root / "keys-with-root.yaml"
+        if not keys.exists():
+            keys.touch(0o600)
+            keys.write_text(
+                json.dumps({"keys": [*json.loads((self.root / "keys.yaml").read_bytes())["keys"], ROOT_KEY]})
+            )
+        sections["s3"]["credentials_file"] = str(keys)
+        return {**sections, "archive": archive, "healing": healing}
+
+    def node_disks(self, node: str) -> list[dict[str, object]]:
+        return [{"path": str(self.disk(node) / name)} for name in ("a", "b")]
+
+    def work(self) -> None:
+        """A few requests by S3 and gRPC, of which one fails."""
+        client, keys = self.grpc(), credentials("AKIAALICE")
+        client.call("CreateBucket", bucket={"name": "bucket"})
+        client.call("PutObject", "bucket/large", data=os.urandom(PART_BYTES))
+        for method, key, expected in (("GET", "large", 200), ("GET", "missing", 404), ("POST", "new?uploads", 200)):
+            assert self.ask("n2", method, f"/bucket/{key}", b"", keys).status == expected
+
+    def allow_rules(self) -> None:
+        """Before the start: make lifecycle passes frequent, and the cluster a target of its own replication."""
+        key = {"access_key_id": "AKIAALICE", "secret_access_key": KEYS["AKIAALICE"], "accounts": ["*"]}
+        target = {"name": "self", "kind": "s3", "url": f"http://127.0.0.1:{self.ports['n2']}", "allow_http": True}
+        self.s3 = {**(self.s3 or {}), "rules": {"lifecycle_every_s": 1, "targets": [target | key]}}
+
+    def set_rules(self) -> None:
+        """Replicate the bucket `source` to `replicas`, where objects expire at once."""
+        s3, on = self.client(), {"Status": "Enabled", "Prefix": ""}
+        for bucket in ("source", "replicas"):
+            s3.create_bucket(Bucket=bucket, ObjectLockEnabledForBucket=True)
+        copying = {
+            "Role": "arn:aws:iam:::role/self",
+            "Rules": [on | {"Destination": {"Bucket": "arn:aws:s3:::replicas"}}],
+        }
+        s3.put_bucket_replication(Bucket="source", ReplicationConfiguration=copying)
+        expiring = {"Rules": [on | {"Expiration": {"Date": "2020-01-01T00:00:00Z"}}]}
+        s3.put_bucket_lifecycle_configuration(Bucket="replicas", LifecycleConfiguration=expiring)
+
+    def upload_in_parts(self, bucket: str) -> None:
+        """Begin an upload at one node, and complete it at another."""
+        s3, upload = self.client(), {"Bucket": bucket, "Key": "in-parts"}
+        upload["UploadId"] = self.client("n3").create_multipart_upload(**upload)["UploadId"]
+        etag = s3.upload_part(**upload, PartNumber=1, Body=bytes(PART_BYTES))["ETag"]
+        s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": etag}]})
+
+    def authenticate(self) -> None:
+        """A call to IAM, a denial, and enough signed requests for one to be timed."""
+        assert self.ask("n1", "POST", "/", b"Action=ListUsers", credentials("AKIAALICE")).status == 200
+        assert self.ask("n1", "GET", "/bucket").status == 403
+        s3 = self.client()
+        for _ in range(SAMPLE_EVERY):
+            s3.head_bucket(Bucket="bucket")
+
+    def use_a_volume(self) -> None:
+        """Create a volume, unless it exists, and discard its sector."""
+        path, root = "/_admin/v1/volumes/disk", {"Authorization": f"Bearer {ROOT_KEY['token']}"}
+        self.ask("n1", "PUT", path, b'{"size_bytes": 512}', root)
+        assert self.ask("n1", "POST", f"{path}/delta", b'{"pieces": [{"start": 0, "end": 512}]}', root).status == 200
+
+    def use_tables(self) -> None:
+        """After `work`: a commit to a table, and a request that Delta Sharing refuses."""
+        table = b'{"name": "t", "schema": {"type": "struct", "fields": []}}'
+        commit = b'{"updates": [{"action": "set-properties", "updates": {"a": "b"}}]}'
+        for url, body in (("", b'{"namespace": ["n"]}'), ("/n/tables", table), ("/n/tables/t", commit)):
+            self.ask("n1", "POST", f"/iceberg/v1/bucket/namespaces{url}", body, credentials("AKIAALICE"))
+        assert self.ask("n1", "GET", "/delta-sharing/v1/shares").status == 401
+
+    def assert_moved(self, *families: Family, by: Callable[[], object] = lambda: None) -> None:
+        """Repeat `by` until each family has had a value other than 0 on a running node."""
+        still, end_s = {family.name for family in families}, time.monotonic() + PATIENCE_S
+        while still:
+            assert time.monotonic() < end_s, f"still 0: {sorted(still)}"
+            by()
+            time.sleep(0.2)
+            still = still.difference(*(moved(self.scrape(node)) for node in self._processes))
+
+
+def watched(root: Path) -> WatchedNodes:
+    """Three nodes. Few slots make a pass of the upkeep short."""
+    return WatchedNodes(root, 3, replication={"total_slots": 16}, limits={"cache_bytes": 4096})

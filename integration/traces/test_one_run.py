@@ -1,0 +1,169 @@
+"""Traces and histories must be of the same run: an answer counts only if the traces of the node that gave it show it.
+
+The run is simulated, with kills, and judged by `checker/history/amberio/served.py`; every corruption is made in a copy.
+"""
+
+import json
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from checker.errors import CannotCheck
+from checker.history import amberio
+from checker.trace.load import load
+from checker.verdict import HistoryFault
+from checker.verify import Options, verify
+from integration.traces.recombination import MANIFEST, run_of_simulator
+from tracegen.systems.amberio.convergence import Held
+
+pytestmark = pytest.mark.gate
+
+Line = dict[str, Any]
+JUDGED = str(Path(__file__).parent / "judged.toml")
+TALK = "/talk"
+
+
+@pytest.fixture(scope="module")
+def honest(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return run_of_simulator(tmp_path_factory.mktemp("one-run") / "run", JUDGED, seed=5)
+
+
+@pytest.fixture(scope="module")
+def other(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return run_of_simulator(tmp_path_factory.mktemp("one-run") / "other", JUDGED, seed=6)
+
+
+@pytest.fixture
+def run(honest: Path, tmp_path: Path) -> Path:
+    return shutil.copytree(honest, tmp_path / "run")
+
+
+def unserved(run: Path) -> list[HistoryFault]:
+    return [fault for fault in amberio.check(run, MANIFEST.answers) if fault.rule == "served"]
+
+
+def change_operations(run: Path, is_meant: Callable[[Line], bool], **changed: Any) -> str:
+    """Change the last operation for which `is_meant` is true; return its id."""
+    file = run / "history.ndjson"
+    lines = [json.loads(line) for line in file.read_bytes().splitlines()]
+    meant = [line for line in lines if is_meant(line)][-1]
+    meant |= changed
+    file.write_text("".join(json.dumps(line) + "\n" for line in lines))
+    return f"{meant['client']}/{meant['op']}"
+
+
+def is_ok(*kinds: str) -> Callable[[Line], bool]:
+    """Chooses successful operations, except those of the conversation at the end, which race on one path."""
+    return lambda line: line["outcome"] == "ok" and line["kind"] in kinds and not line["path"].endswith(TALK)
+
+
+def drop_event(run: Path, kind: str, answered: str) -> None:
+    """Remove the event behind the last successful operation of the kind `answered`, at the node that answered."""
+    operations = [json.loads(line) for line in (run / "history.ndjson").read_bytes().splitlines()]
+    last = [operation for operation in operations if is_ok(answered)(operation)][-1]
+    for file in sorted((run / "traces").glob(f"{last['node']}.*.ndjson"), reverse=True):
+        lines = file.read_text().splitlines(keepends=True)
+        meant = (f'"event":"{kind}"', f'"path":"{last["path"]}"')
+        at = [number for number, line in enumerate(lines) if all(part in line for part in meant)]
+        if at:
+            del lines[at[-1]]
+            file.write_text("".join(lines))
+            return
+    raise AssertionError(f"no trace of {last['node']} has a {kind} of {last['path']}")
+
+
+def test_the_answers_of_an_honest_run_are_all_in_its_traces(honest: Path) -> None:
+    assert amberio.check(honest, MANIFEST.answers) == []
+
+
+def test_the_history_of_another_run_is_refused(run: Path, other: Path) -> None:
+    shutil.copy(other / "history.ndjson", run / "history.ndjson")
+    assert len(unserved(run)) > 20
+
+
+@pytest.mark.parametrize(("kind", "answered"), [("Acknowledge", "put"), ("Read", "get")])
+def test_an_answer_whose_event_was_dropped_is_refused(run: Path, kind: str, answered: str) -> None:
+    drop_event(run, kind, answered)
+    assert len(unserved(run)) == 1
+
+
+@pytest.mark.parametrize(
+    ("kinds", "changed"),
+    [
+        (("put",), {"generation": 1_000}),
+        (("put",), {"etag": "0" * 32}),
+        (("put",), {"condition": "absent"}),
+        (("put",), {"write_id": "nobody-sent-this"}),
+        (("put", "delete"), {"path": "of/nobody"}),
+        (("put",), {"outcome": "failed", "status": 503}),
+        (("get",), {"generation": 1_000}),
+        (("get",), {"path": "of/nobody"}),
+    ],
+)
+def test_an_answer_that_its_node_did_not_give_is_refused(
+    run: Path, kinds: tuple[str, ...], changed: dict[str, Any]
+) -> None:
+    id = change_operations(run, is_ok(*kinds), **changed)
+    assert id in {name for fault in unserved(run) for name in fault.operations}
+
+
+def test_a_read_is_not_served_from_an_event_after_its_answer(run: Path) -> None:
+    """A read of a later generation cannot have been served at the beginning of the run."""
+    id = change_operations(
+        run, lambda line: line["kind"] == "get" and (line["generation"] or 0) > 3, invoke_us=0, return_us=1
+    )
+    assert id in {name for fault in unserved(run) for name in fault.operations}
+
+
+@pytest.mark.parametrize(("field", "value"), [("cluster_id", "another"), ("nodes", ["n1", "n2"])])
+def test_traces_of_nodes_that_disagree_on_their_cluster_are_not_one_run(run: Path, field: str, value: Any) -> None:
+    file = next((run / "traces").glob("n2.*.ndjson"))
+    first, rest = file.read_text().split("\n", 1)
+    file.write_text(json.dumps(json.loads(first) | {field: value}) + "\n" + rest)
+    with pytest.raises(CannotCheck, match=f"{field} is .* not traces of one run"):
+        load(run, MANIFEST)
+
+
+def test_a_run_whose_history_lost_lines_is_refused(run: Path) -> None:
+    file = run / "history.ndjson"
+    file.write_bytes(b"".join(file.read_bytes().splitlines(keepends=True)[:-1]))
+    # the simulator writes run.json in the same way as other backends (carry_out)
+    verdict = verify(run, Options())
+    assert verdict.status == "refused" and "run.json counts" in verdict.problems[0]
+
+
+def test_a_node_that_ended_cleanly_has_its_stop(run: Path) -> None:
+    file = max((run / "traces").glob("n1.*.ndjson"))
+    file.write_bytes(b"".join(file.read_bytes().splitlines(keepends=True)[:-1]))
+    assert any("has no end" in problem for problem in verify(run, Options()).problems)
+
+
+def test_a_replica_that_missed_a_write_and_never_took_it_over_is_named(run: Path) -> None:
+    held = Held(run / "traces")
+    held.read_on()
+    assert held.differences() == []
+    file = max((run / "traces").glob("n1.*.ndjson"))
+    lines = file.read_text().splitlines(keepends=True)
+    last = max(number for number, line in enumerate(lines) if '"event":"Accept"' in line and f'{TALK}"' not in line)
+    file.write_text("".join([*lines[:last], *lines[last + 1 :]]))
+    without = Held(run / "traces")
+    without.read_on()
+    [difference] = without.differences()
+    assert difference.startswith(json.loads(lines[last])["path"])
+
+
+@pytest.mark.parametrize("changed", ["generation", "dropped", "swapped"])
+def test_a_list_that_no_page_shows_is_refused(run: Path, changed: str) -> None:
+    file = run / "history.ndjson"
+    last = [json.loads(line) for line in file.read_bytes().splitlines() if b'"kind":"list"' in line][-1]
+    (path, generation), *rest = last["paths"]
+    paths = {
+        "generation": [(path, generation + 1), *rest],
+        "dropped": rest,
+        "swapped": [rest[0], (path, generation), *rest[1:]],
+    }
+    change_operations(run, lambda line: line["kind"] == "list", paths=paths[changed])
+    assert "listed" in {fault.rule for fault in amberio.check(run, MANIFEST.answers)}

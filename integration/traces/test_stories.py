@@ -1,0 +1,65 @@
+"""Traces about the archive: honest stories are accepted, and a false one is refused for the one condition that it
+breaks.
+
+The stories are written by hand (stories.py). Corrupted copies of them are among those in test_corruptions.py.
+"""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from checker.modelcheck.weaken import Corpus
+from checker.modelcheck.weakenings import weakenings
+from checker.tla import tlc
+from checker.verify import Options, verify
+from impl.tests import schema
+from integration.traces.recombination import MANIFEST, write
+from integration.traces.stories import honest_stories
+from integration.traces.tiering_forgeries import tiering_forgeries
+from tracegen.search.guide.coverage import OF_THE_ARCHIVE, WITH_AN_ARCHIVE, describe
+from tracegen.systems.amberio.watch import events, register
+
+pytestmark = pytest.mark.gate
+
+TIMEOUT_S = 300.0
+
+
+def test_honest_stories_are_accepted_by_the_spec_and_by_the_check_in_the_loop(tmp_path: Path) -> None:
+    run = write(tmp_path / "run", [(story.path, story.behaviour()) for story in honest_stories()])
+    verdict = verify(run, Options())
+    assert (verdict.status, verdict.reasons, [refusal.text for refusal in verdict.refused]) == ("accepted", [], [])
+    with_an_archive = {describe(branch) for branch in WITH_AN_ARCHIVE}
+    assert [branch for branch in verdict.never_taken if branch.partition(" ")[0] in OF_THE_ARCHIVE] == []
+    assert with_an_archive.isdisjoint(verdict.never_taken)
+    assert register.check(run / "traces") == []
+
+
+def test_honest_stories_are_valid_by_the_schema_of_traces(tmp_path: Path) -> None:
+    run = write(tmp_path / "run", [(story.path, story.behaviour()) for story in honest_stories()])
+    lines = [line for file in (run / "traces").glob("*.ndjson") for line in file.read_text().splitlines()]
+    assert [fault for line in lines for fault in schema.faults(json.loads(line))][:10] == []
+
+
+def test_each_forged_story_is_refused_for_one_condition_only(tmp_path: Path) -> None:
+    forged = tiering_forgeries()
+    run = write(tmp_path / "run", [(each.name, each.behaviour) for each in forged])
+    every = weakenings(MANIFEST)
+    against = [one for each in forged for one in every if (one.operator, one.part) == (each.operator, each.part)]
+    assert len(against) == len(forged)
+    corpus = Corpus(tlc.locate(), MANIFEST, run, TIMEOUT_S)
+    assert not corpus.accepted
+    noticed = corpus.judge(against)
+    wrong = [
+        f"{each.name}: {finding or 'nothing'}"
+        for each, finding in zip(forged, noticed, strict=True)
+        if not finding.startswith(f"accepts {each.name!r}")
+    ]
+    assert wrong == []
+
+
+def test_each_forged_story_is_refused_at_its_end_by_the_check_in_the_loop(tmp_path: Path) -> None:
+    forged = tiering_forgeries()
+    run = write(tmp_path / "run", [(each.name, each.behaviour) for each in forged])
+    refused = {violation.key: violation.event for violation in register.judge(events.load(run / "traces"))}
+    assert refused == {each.name: each.behaviour.entries[-1].id for each in forged}

@@ -1,0 +1,211 @@
+"""Mounts a platter: `python -m tracegen.backends.disk.passthrough DIRECTORY MOUNTPOINT SECONDS`, one process per disk.
+
+The command `cut` on its input discards all unsynced data, and is answered with the number of lost changes; no process
+may have files open then. `spoil PATTERN` makes the newest file that matches unreadable, and is answered with 1, or 0 if
+there is none. Every SECONDS seconds all data is written back, as a kernel does after a while, so that a disk
+which is never synced loses only the most recent data. `hold` suspends this until the cut. At the end of its input the
+process unmounts the disk and ends, so that no mount outlives the harness.
+"""
+
+import ctypes
+import errno
+import os
+import stat
+import subprocess
+import sys
+import threading
+import time
+from pathlib import Path
+from typing import Any, Final, Protocol
+
+from tracegen.backends.disk.backing_store import Platter
+from tracegen.backends.disk.throttle import Throttle, throttle_of
+
+_DETACH: Final = 2
+_FILE_FIELDS: Final = ("st_mode", "st_nlink", "st_uid", "st_gid", "st_size", "st_blocks", "st_blksize", "st_ino")
+_TIMES: Final = ("st_atime_ns", "st_mtime_ns", "st_ctime_ns")
+_DISK_FIELDS: Final = (
+    *("f_bavail", "f_bfree", "f_blocks", "f_bsize", "f_favail"),
+    *("f_ffree", "f_files", "f_flag", "f_frsize", "f_namemax"),
+)
+
+try:
+    import mfusepy
+except (ImportError, OSError) as error:  # OSError: no libfuse
+    raise ImportError(f"this needs FUSE ({error}); pip install 'amberio[power]', and install Debian's fuse3") from error
+
+
+class Below(Protocol):
+    """The storage below the mount; see `Platter`."""
+
+    @property
+    def root(self) -> Path: ...
+    def write(self, handle: int, content: bytes, offset: int) -> int: ...
+    def truncate(self, handle: int, size_bytes: int) -> None: ...
+    def sync(self, handle: int, path: Path) -> None: ...
+    def made(self, path: Path) -> None: ...
+    def rename(self, old: Path, new: Path) -> None: ...
+    def unlink(self, path: Path) -> None: ...
+    def rmdir(self, path: Path) -> None: ...
+    def sync_directory(self, path: Path) -> None: ...
+
+
+class Passthrough(mfusepy.Operations):  # type: ignore[misc]  # has no types
+    """Forwards FUSE operations to a platter."""
+
+    use_ns = True
+
+    def __init__(self, platter: Below, throttle: Throttle | None = None) -> None:
+        self._platter = platter
+        self._throttle = throttle or Throttle()
+
+    def _at(self, path: str) -> Path:
+        return self._platter.root / path.lstrip("/")
+
+    # -- what is there
+
+    def getattr(self, path: str, fh: int | None = None) -> dict[str, Any]:
+        found = os.fstat(fh) if fh else os.lstat(self._at(path))
+        return {name: getattr(found, name) for name in _FILE_FIELDS} | {
+            name.removesuffix("_ns"): getattr(found, name) for name in _TIMES
+        }
+
+    def readdir(self, path: str, fh: int) -> list[str]:
+        return [".", "..", *os.listdir(self._at(path))]  # noqa: PTH208
+
+    def statfs(self, path: str) -> dict[str, int]:
+        found = os.statvfs(self._platter.root)
+        return {name: getattr(found, name) for name in _DISK_FIELDS}
+
+    def access(self, path: str, amode: int) -> int:
+        if not os.access(self._at(path), amode):
+            raise mfusepy.FuseOSError(errno.EACCES)
+        return 0
+
+    # -- files
+
+    def create(self, path: str, mode: int, fi: Any = None) -> int:
+        handle = os.open(self._at(path), os.O_RDWR | os.O_CREAT, mode)
+        self._platter.made(self._at(path))
+        return handle
+
+    def open(self, path: str, flags: int) -> int:
+        # the kernel has handled O_APPEND and O_TRUNC; a write-only handle could not read the data that a write replaces
+        return os.open(self._at(path), os.O_RDWR)
+
+    def read(self, path: str, size: int, offset: int, fh: int) -> bytes:
+        if os.fstat(fh).st_mode & stat.S_ISVTX:  # see Platter.spoil
+            raise mfusepy.FuseOSError(errno.EIO)
+        return os.pread(fh, size, offset)
+
+    def write(self, path: str, data: bytes, offset: int, fh: int) -> int:
+        self._throttle.before_write(len(data))
+        return self._platter.write(fh, data, offset)
+
+    def truncate(self, path: str, length: int, fh: int | None = None) -> int:
+        handle = fh or os.open(self._at(path), os.O_RDWR)
+        try:
+            self._platter.truncate(handle, length)
+        finally:
+            if not fh:
+                os.close(handle)
+        return 0
+
+    def fsync(self, path: str, datasync: int, fh: int) -> int:
+        self._throttle.wait()
+        self._platter.sync(fh, self._at(path))
+        return 0
+
+    def release(self, path: str, fh: int) -> int:
+        os.close(fh)
+        return 0
+
+    # -- names
+
+    def mkdir(self, path: str, mode: int) -> int:
+        self._at(path).mkdir(mode)
+        self._platter.made(self._at(path))
+        return 0
+
+    def link(self, target: str, source: str) -> int:
+        """`target` is the new name."""
+        os.link(self._at(source), self._at(target))
+        self._platter.made(self._at(target))
+        return 0
+
+    def rmdir(self, path: str) -> int:
+        self._platter.rmdir(self._at(path))
+        return 0
+
+    def rename(self, old: str, new: str) -> int:
+        self._platter.rename(self._at(old), self._at(new))
+        return 0
+
+    def unlink(self, path: str) -> int:
+        self._platter.unlink(self._at(path))
+        return 0
+
+    def fsyncdir(self, path: str, datasync: int, fh: int) -> int:
+        self._platter.sync_directory(self._at(path))
+        return 0
+
+    def chmod(self, path: str, mode: int) -> int:
+        self._at(path).chmod(mode)
+        return 0
+
+    def chown(self, path: str, uid: int, gid: int) -> int:
+        os.chown(self._at(path), uid, gid)
+        return 0
+
+    def utimens(self, path: str, times: tuple[int, int] | None = None) -> int:
+        os.utime(self._at(path), ns=times) if times else os.utime(self._at(path))
+        return 0
+
+
+def main() -> None:
+    """Serve until the input ends."""
+    *paths, write_back_s = sys.argv[1:]
+    directory, mountpoint = map(Path, paths)
+    platter = Platter(directory, directory.with_name(directory.name + ".aside"))
+    threading.Thread(target=_obey, args=(platter, mountpoint), daemon=True).start()
+    threading.Thread(target=_write_back, args=(platter, float(write_back_s)), daemon=True).start()
+    serve(Passthrough(platter, throttle_of(directory)), mountpoint)
+
+
+def serve(operations: Passthrough, mountpoint: Path) -> None:
+    """Mount it, and return once it is unmounted."""
+    # The kernel must not cache names and attributes: a cut changes files without its knowledge.
+    options: dict[str, object] = {"attr_timeout": "0", "entry_timeout": "0", "negative_timeout": "0"}
+    if os.getuid() == 0:
+        options["allow_other"] = True
+    mfusepy.FUSE(operations, str(mountpoint), foreground=True, nothreads=True, fsname="amberio", **options)
+
+
+def _obey(platter: Platter, mountpoint: Path) -> None:
+    for line in sys.stdin:
+        match line.split():
+            case ["hold"]:
+                platter.hold()
+            case ["cut"]:
+                print(platter.cut(), flush=True)
+            case ["spoil", pattern]:
+                print(int(platter.spoil(pattern) is not None), flush=True)
+    unmount(mountpoint)
+
+
+def _write_back(platter: Platter, every_s: float) -> None:
+    while True:
+        time.sleep(every_s)
+        platter.write_back()
+
+
+def unmount(mountpoint: Path) -> None:
+    """Unmount it at once, even if it is in use."""
+    if os.getuid() == 0:
+        ctypes.CDLL(None).umount2(str(mountpoint).encode(), _DETACH)
+    else:
+        subprocess.run(["fusermount3", "-u", "-z", str(mountpoint)], check=False)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,111 @@
+"""Controls disks that lose unsynced data at a power cut, and that may have bad sectors."""
+
+import asyncio
+import os
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from tracegen.core.errors import HarnessError
+from tracegen.core.run_paths import RunPlaces
+
+PASSTHROUGH: Final = "tracegen.backends.disk.passthrough"
+WRITE_BACK_S: Final = 1.0
+"""How often all data is written back. A kernel does this, too, but less often."""
+MOUNTED_S: Final = 20.0
+ANSWER_S: Final = 60.0
+ENDS_S: Final = 10.0
+POLL_S: Final = 0.01
+NEMESES: Final = frozenset({"power_cut", "bad_sectors"})
+"""The faults that need such a disk."""
+PARTS: Final = "parts/" + "[0-9a-f]" * 64
+"""The files that get bad sectors: parts of bodies, named by their SHA-256."""
+
+
+class MountedDisk:
+    """A FUSE disk, mounted at `mountpoint`; its files are stored in `platter`.
+
+    `module` runs in a process, with both paths and `arguments`. It unmounts the disk and ends when its input ends.
+    """
+
+    def __init__(self, module: str, platter: Path, mountpoint: Path, log: Path, arguments: Sequence[str]) -> None:
+        self._module = module
+        self._arguments = arguments
+        self._platter = platter.absolute()  # libfuse changes the directory of its process
+        self._mountpoint = mountpoint.absolute()
+        self._log = log
+        self._process: asyncio.subprocess.Process | None = None
+
+    async def mount(self, owner: tuple[int, int] | None = None) -> None:
+        """Mount the disk. Raises HarnessError with the last line of its log if that fails."""
+        for directory in (self._platter, self._mountpoint):
+            directory.mkdir(parents=True, exist_ok=True)
+        if owner is not None:
+            os.chown(self._platter, *owner)
+        with self._log.open("ab") as log:
+            self._process = await asyncio.create_subprocess_exec(
+                *(sys.executable, "-m", self._module, str(self._platter), str(self._mountpoint), *self._arguments),
+                stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE, stderr=log,
+                start_new_session=True,
+            )  # fmt: skip
+        clock = asyncio.get_running_loop().time
+        end_s = clock() + MOUNTED_S
+        while not os.path.ismount(self._mountpoint):  # noqa: ASYNC240  # a local stat
+            if self._process.returncode is not None or clock() > end_s:
+                output = self._log.read_text(encoding="utf-8", errors="replace").strip().splitlines()
+                raise HarnessError(
+                    f"the disk {self._mountpoint} cannot be mounted: {output[-1] if output else 'no output'}"
+                )
+            await asyncio.sleep(POLL_S)
+
+    async def unmount(self) -> None:
+        """Close the process's input, so that it unmounts the disk and ends."""
+        if self._process is None or self._process.stdin is None:
+            return
+        self._process.stdin.close()
+        try:
+            async with asyncio.timeout(ENDS_S):
+                await self._process.wait()
+        except TimeoutError:
+            self._process.kill()
+            await self._process.wait()
+
+
+class PoweredDisk(MountedDisk):
+    """One node's disk, of which only durable data survives a power cut, and which may have bad sectors."""
+
+    def __init__(self, platter: Path, mountpoint: Path, log: Path, write_back_s: float = WRITE_BACK_S) -> None:
+        super().__init__(PASSTHROUGH, platter, mountpoint, log, (str(write_back_s),))
+
+    def hold(self) -> None:
+        """The power is about to be cut: suspend write-back, so that only synced data is durable."""
+        self._send("hold")
+
+    async def cut(self) -> int:
+        """Discard unsynced data. The processes that used the disk must be dead. Returns the number of lost changes."""
+        return await self._ask("cut")
+
+    async def spoil_part(self) -> bool:
+        """Make the newest readable part of a body unreadable, until it is written again. False if there is none."""
+        return bool(await self._ask(f"spoil {PARTS}"))
+
+    async def _ask(self, command: str) -> int:
+        process = self._send(command)
+        assert process.stdout is not None
+        try:
+            async with asyncio.timeout(ANSWER_S):
+                return int(await process.stdout.readline())
+        except (ValueError, TimeoutError, ConnectionError) as error:
+            raise HarnessError(f"the disk at {self._mountpoint} does not obey {command!r}: {error!r}") from error
+
+    def _send(self, word: str) -> asyncio.subprocess.Process:
+        if self._process is None or self._process.stdin is None:
+            raise HarnessError(f"{self._mountpoint} is not mounted")
+        self._process.stdin.write(f"{word}\n".encode())
+        return self._process
+
+
+def powered_disk(places: RunPlaces, node: str) -> PoweredDisk:
+    """The disk of a run's node, mounted at its usual path."""
+    return PoweredDisk(places.platters / node, places.disks / node, places.log(f"{node}-disk"))

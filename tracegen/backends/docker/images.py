@@ -1,0 +1,242 @@
+"""The images of a run: the node's (`Node.Dockerfile`), and the harness's, which extends it (`Rig.Dockerfile`).
+
+Both are tagged with a digest of their sources, and built if they are missing. The base is a slim Python image. If it
+cannot be pulled, `debian-base.sh` makes one from Debian's packages, and the user is informed.
+
+    python -m tracegen.backends.docker.images [TAG]    # builds the node's image and tags it as TAG
+"""
+
+import fcntl
+import hashlib
+import os
+import shutil
+import subprocess
+import sys
+import tarfile
+import tempfile
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from textwrap import shorten
+from typing import TYPE_CHECKING, Final
+
+from packaging.requirements import Requirement
+from uv import find_uv_bin
+
+from checker.progress import Notify, Progress
+from checker.resources import package_directory
+from checker.terminal import echo
+from tracegen.backends.docker import requirements
+from tracegen.backends.docker.engine import connect, understood
+from tracegen.core.errors import HarnessError
+
+if TYPE_CHECKING:
+    from docker import DockerClient
+
+FILES: Final = package_directory("tracegen.backends.docker")
+SLIM: Final = "python:3.11-slim"
+FROM_DEBIAN: Final = "amberio-base:bookworm"
+BASE_VARIABLE: Final = "AMBERIO_BASE_IMAGE"
+BUILD_S: Final = 900
+_PLATFORMS: Final = {"amd64": "x86_64", "arm64": "aarch64"}
+_MANYLINUX: Final = "manylinux_2_36"
+"""The newest wheels that Debian 12 can use."""
+_FROM_PIP: Final = {"UV_DEFAULT_INDEX": "PIP_INDEX_URL", "UV_FIND_LINKS": "PIP_FIND_LINKS", "SSL_CERT_FILE": "PIP_CERT"}
+
+
+@dataclass(frozen=True)
+class Images:
+    """The images' names. `digest` is the id of the node's image, which the report states."""
+
+    node: str
+    rig: str
+    digest: str
+
+
+@dataclass(frozen=True)
+class _Recipe:
+    """What goes into an image: `files` by their names in the build's context, and `packages` that `base` lacks."""
+
+    name: str
+    base: str
+    files: Mapping[str, Path]
+    packages: Sequence[Requirement]
+    base_packages: Sequence[Requirement] = ()
+
+    @property
+    def pins(self) -> str:
+        versions = requirements.installed_versions(self.packages)
+        return "".join(f"{name}=={version}\n" for name, version in versions.items())
+
+
+def images(client: "DockerClient", notify: Notify) -> Images:
+    """The images of this installation, built if they are missing. Raises HarnessError."""
+    with (FILES / "Node.Dockerfile").open() as lock:
+        notify("waiting for another process that builds the images")
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        notify("looking for the images")
+        node = _node(client, notify)
+        files = {"Dockerfile": FILES / "Rig.Dockerfile"}
+        rig = _built(client, _Recipe("rig", node, files, requirements.of_rig(), requirements.of_node()), notify)
+    with understood():
+        return Images(node, rig, str(client.images.get(node).id))
+
+
+def _node(client: "DockerClient", notify: Notify) -> str:
+    files = {"Dockerfile": FILES / "Node.Dockerfile", **_files_below(package_directory("impl"))}
+    return _built(client, _Recipe("node", _base(client, notify), files, requirements.of_node()), notify)
+
+
+def _built(client: "DockerClient", recipe: _Recipe, notify: Notify) -> str:
+    """Build the image unless it exists. Returns its name."""
+    tag = f"amberio-{recipe.name}:{_digest(client, recipe)}"
+    if _is_there(client, tag):
+        return tag
+
+    def step(text: str) -> None:
+        notify(f"building the image {recipe.name}: {text}")
+
+    with tempfile.TemporaryDirectory(prefix="amberio-image-") as scratch, tempfile.TemporaryFile() as context:
+        step("installing its packages")
+        packages = _install(recipe, _target(client, recipe.base), Path(scratch))
+        step("sending its files to the engine")
+        with tarfile.open(fileobj=context, mode="w", dereference=True, format=tarfile.GNU_FORMAT) as archive:
+            for name, file in {**recipe.files, **_files_below(packages)}.items():
+                archive.add(file, name, filter=_readable)
+        context.seek(0)
+        # Debian's packages need the network if the base lacks them; nothing else does
+        network = "none" if recipe.name == "node" or _is_from_debian(client) else None
+        with understood():
+            for line in client.api.build(
+                fileobj=context, custom_context=True, tag=tag, buildargs={"BASE_IMAGE": recipe.base},
+                network_mode=network, rm=True, forcerm=True, decode=True, timeout=BUILD_S,
+            ):  # fmt: skip
+                if "error" in line:
+                    raise HarnessError(f"the image {recipe.name} cannot be built: {str(line['error']).strip()}")
+                if line.get("stream", "").startswith("Step "):
+                    step(shorten(line["stream"].replace(" :", ",", 1), 60, placeholder=" ..."))
+    return tag
+
+
+def _install(recipe: _Recipe, target: "_Target", scratch: Path) -> Path:
+    """Install the image's packages into a new directory below `scratch`, and return that."""
+    wanted, resolved, packages = scratch / "wanted.in", scratch / "resolved.txt", scratch / "packages"
+    wanted.write_text("".join(f"{each}\n" for each in recipe.packages))
+    resolved.write_text(recipe.pins)  # uv keeps the versions in its output file, if the image's Python can have them
+    omitted = [f"--no-emit-package={name}" for name in requirements.installed_versions(recipe.base_packages)]
+    options = [
+        *("--quiet", "--only-binary=:all:", f"--python={sys.executable}", f"--python-version={target.python}"),
+        f"--python-platform={target.platform}-{_MANYLINUX}",
+    ]
+    environment = {name: os.environ[pip] for name, pip in _FROM_PIP.items() if os.getenv(pip)} | dict(os.environ)
+    for arguments in (
+        ["compile", str(wanted), f"--output-file={resolved}", *omitted],
+        ["install", "--no-deps", f"--requirement={resolved}", f"--target={packages}"],
+    ):
+        command = [find_uv_bin(), "pip", *arguments, *options]
+        ended = subprocess.run(command, cwd=scratch, env=environment, capture_output=True, text=True, timeout=BUILD_S)
+        if ended.returncode:
+            raise HarnessError(
+                f"uv cannot install the packages of the image {recipe.name}: {shorten(ended.stderr, 400)}"
+            )
+    shutil.rmtree(packages / "bin", ignore_errors=True)  # its scripts name the Python of this machine
+    return packages
+
+
+def _digest(client: "DockerClient", recipe: _Recipe) -> str:
+    """A digest of everything that goes into an image; the base counts by its id."""
+    with understood():
+        digest = hashlib.sha256(f"{client.images.get(recipe.base).id}\0{recipe.pins}".encode())
+    for name, file in recipe.files.items():
+        digest.update(name.encode() + b"\0" + file.read_bytes())
+    return digest.hexdigest()[:12]
+
+
+def _files_below(folder: Path) -> dict[str, Path]:
+    """Its files without tests and bytecode, by names that begin with the folder's."""
+    names = (file.relative_to(folder.parent) for file in sorted(folder.rglob("*")) if file.is_file())
+    return {str(name): folder.parent / name for name in names if not {"tests", "__pycache__"} & set(name.parts)}
+
+
+def _readable(member: tarfile.TarInfo) -> tarfile.TarInfo:
+    """The node's user must be able to read the file, whatever the umask was here."""
+    member.mode = 0o644
+    return member
+
+
+# -- base images
+
+
+def _base(client: "DockerClient", notify: Notify) -> str:
+    """The name of a base image that exists; pulls or builds one if necessary."""
+    wanted = os.environ.get(BASE_VARIABLE)
+    for name in (wanted,) if wanted else (SLIM, FROM_DEBIAN):
+        if _is_there(client, name):
+            return name
+    name = wanted or SLIM
+    notify(f"pulling {name}")
+    try:
+        with understood():
+            client.images.pull(name)
+            return name
+    except HarnessError as error:
+        if wanted:
+            raise HarnessError(f"{BASE_VARIABLE} is {wanted}, which cannot be pulled: {error}") from None
+        echo(f"tracegen: {SLIM} cannot be pulled; the base is made from Debian's packages instead", err=True)
+    command = ["timeout", "--foreground", str(BUILD_S), "bash", str(FILES / "debian-base.sh"), FROM_DEBIAN]
+    line = ""
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as script:
+        for line in script.stdout or ():
+            notify(f"building the base image: {line.strip()}")
+    if script.returncode:
+        raise HarnessError(f"{line.strip()} (exit code {script.returncode})")
+    return FROM_DEBIAN
+
+
+def _is_from_debian(client: "DockerClient") -> bool:
+    return not os.environ.get(BASE_VARIABLE) and not _is_there(client, SLIM)
+
+
+@dataclass(frozen=True)
+class _Target:
+    python: str
+    platform: str
+
+
+def _target(client: "DockerClient", image: str) -> _Target:
+    """The image's Python version and platform."""
+    ask = ["python3", "-c", "import sys; print('%d.%d' % sys.version_info[:2])"]
+    with understood():
+        version = client.containers.run(image, ask[1:], entrypoint=ask[0], remove=True, network_mode="none")
+        machine = str(client.images.get(image).attrs["Architecture"])
+    return _Target(version.decode().strip(), _PLATFORMS.get(machine, machine))
+
+
+def _is_there(client: "DockerClient", name: str) -> bool:
+    from docker.errors import ImageNotFound
+
+    with understood():
+        try:
+            client.images.get(name)
+        except ImageNotFound:
+            return False
+        return True
+
+
+def main() -> int:
+    """Build the node's image and tag it."""
+    tag = sys.argv[1] if len(sys.argv) > 1 else "amberio"
+    try:
+        client = connect()
+        with Progress() as progress, understood():
+            image = client.images.get(_node(client, progress.notify))
+            image.tag(tag)
+    except HarnessError as error:
+        print(f"images: {error}", file=sys.stderr)
+        return 2
+    print(f"{tag}: {image.id}")
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

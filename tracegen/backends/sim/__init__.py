@@ -1,0 +1,1 @@
+"""The runtime of simulations: virtual time, network and disks."""

@@ -1,0 +1,102 @@
+"""Starts processes that end with the harness, however it ends, and finds free ports for them."""
+
+import asyncio
+import ctypes
+import errno
+import os
+import random
+import signal
+import socket
+import sys
+from collections import deque
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import IO, Final
+
+from tracegen.backends.proxy import HOST
+from tracegen.core.errors import HarnessError
+
+PORTS_BELOW_EPHEMERAL: Final = 12_000
+RESERVED_PORTS_MAX: Final = 256
+_PR_SET_PDEATHSIG: Final = 1
+_LIBC: Final = ctypes.CDLL(None, use_errno=True)
+_reservations: Final[deque[int]] = deque()  # file descriptors, oldest first
+
+
+async def spawn(
+    command: Sequence[str],
+    log: IO[bytes],
+    *,
+    variables: Mapping[str, str] | None = None,
+    cwd: Path | None = None,
+    owner: tuple[int, int] | None = None,
+) -> asyncio.subprocess.Process:
+    """Start a process that ends with the harness, with additional environment variables, as this user and group.
+
+    It runs in its own session, so that Ctrl-C reaches only the harness, which then stops its nodes.
+    """
+    try:
+        return await asyncio.create_subprocess_exec(
+            *command,
+            stdin=asyncio.subprocess.DEVNULL,
+            stdout=log,
+            stderr=log,
+            env={**os.environ, **(variables or {})},
+            cwd=cwd,
+            user=owner[0] if owner else None,
+            group=owner[1] if owner else None,
+            extra_groups=() if owner else None,
+            start_new_session=True,
+            preexec_fn=die_with_parent,
+        )
+    except OSError as error:
+        raise HarnessError(f"cannot start {command[0]}: {error}") from error
+
+
+def die_with_parent() -> None:
+    """For use in a child: the kernel kills it when the thread that started it ends, even after SIGKILL. Linux only."""
+    if sys.platform == "linux":
+        _LIBC.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+
+
+def free_ports(count: int) -> list[int]:
+    """Finds free ports below the kernel's range for outgoing connections.
+
+    A killed node must find its port free when it restarts; an ephemeral port could have been taken by a connection.
+    On Linux, the last RESERVED_PORTS_MAX ports returned are not returned again, to any process, while this one lives.
+    Raises HarnessError if too few are free.
+    """
+    try:
+        first_ephemeral = int(Path("/proc/sys/net/ipv4/ip_local_port_range").read_text().split()[0])
+    except (OSError, ValueError):
+        first_ephemeral = 32_768
+    low = max(1024, first_ephemeral - PORTS_BELOW_EPHEMERAL)
+    candidates = list(range(low, max(first_ephemeral, low + 1000)))
+    random.SystemRandom().shuffle(candidates)
+    found: list[int] = []
+    for port in filter(_reserve, candidates):
+        with socket.socket() as probe:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            try:
+                probe.bind((HOST, port))
+            except OSError:
+                continue
+        found.append(port)
+        if len(found) == count:
+            return found
+    raise HarnessError(f"there are not {count} free ports on {HOST}; end what holds ports {low} and above")
+
+
+def _reserve(port: int) -> bool:
+    """Hold an abstract Unix socket named after the port; False if one exists. The kernel frees it when we end."""
+    if sys.platform != "linux":
+        return True
+    with socket.socket(socket.AF_UNIX) as reservation:
+        try:
+            reservation.bind(f"\0tracegen-port-{port}")
+        except OSError as error:
+            return error.errno != errno.EADDRINUSE  # a sandbox may forbid such sockets
+        _reservations.append(reservation.detach())
+    if len(_reservations) > RESERVED_PORTS_MAX:
+        os.close(_reservations.popleft())
+    return True

@@ -1,1 +1,0 @@
-"""`tracegen block`: tests the promises of any block device on the network. checker/consistency/blocks.py judges."""

@@ -1,0 +1,96 @@
+"""Runs a check as a CI job, for the GitHub action and the GitLab template (docs/verify/gating.md).
+
+    python -P -m tracegen.cli.ci_job "checker verify runs/ci" REPORTS
+
+However the command ends, the directory REPORTS gets a JUnit file and a summary in Markdown, which is also appended to
+$GITHUB_STEP_SUMMARY. The exit code is the command's, but never 0 without a verdict.
+"""
+
+import os
+import shlex
+import shutil
+import subprocess
+import sys
+import tempfile
+import textwrap
+from pathlib import Path
+from typing import Final
+from xml.etree import ElementTree
+
+from checker.terminal import echo, printable
+from tracegen.runner.checking import ACCEPTED, REFUSED, UNCHECKED
+
+JUNIT: Final = "junit.xml"
+SUMMARY: Final = "summary.md"
+OUTPUT_CHARACTERS_MAX: Final = 100_000
+"""GitHub drops a summary of more than 1 MiB."""
+_VERDICTS: Final = {ACCEPTED: "accepted", REFUSED: "refused"}
+
+
+def run_job(command: str, reports: Path) -> int:
+    """Run the command and write the reports. Returns the job's exit code. Raises OSError if they cannot be written."""
+    reports.mkdir(parents=True, exist_ok=True)
+    junit = reports / JUNIT
+    junit.unlink(missing_ok=True)
+    earlier = set(reports.glob(f"*/{JUNIT}"))
+    try:
+        exit_code, output, errors = _execute(_arguments(command, reports))
+    except ValueError as error:
+        exit_code, output, errors = UNCHECKED, "", f"the command is {command!r}: {error}"
+        echo(errors, err=True)
+    for of_run in set(reports.glob(f"*/{JUNIT}")) - earlier:
+        shutil.copy(of_run, junit)
+    verdict = _VERDICTS.get(exit_code) if junit.exists() else None
+    text = printable(output if verdict else errors + output)
+    if not junit.exists():
+        junit.write_bytes(_junit_error(text))
+        exit_code = exit_code or UNCHECKED
+    summary = _markdown(verdict or "could not check", text)
+    (reports / SUMMARY).write_text(summary, encoding="utf-8")
+    if name := os.environ.get("GITHUB_STEP_SUMMARY"):
+        with open(name, "a", encoding="utf-8") as file:
+            file.write(summary)
+    return exit_code
+
+
+def _arguments(command: str, reports: Path) -> list[str]:
+    match words := shlex.split(command):
+        case ["checker", "verify", *_]:
+            return [*words, f"--out={reports}", f"--junit={reports / JUNIT}"]
+        case ["tracegen", "system", *_]:
+            return [*words, f"--runs={reports}"]
+    raise ValueError("it must begin with `checker verify` or `tracegen system`")
+
+
+def _execute(arguments: list[str]) -> tuple[int, str, str]:
+    """The exit code, the output and the errors. Both are also passed on; the errors at once, as they show progress."""
+    with tempfile.TemporaryFile("w+", errors="replace") as file:
+        command, errors = [sys.executable, "-P", "-m", *arguments], []
+        with subprocess.Popen(command, stdout=file, stderr=subprocess.PIPE, text=True, errors="replace") as process:
+            for line in process.stderr or ():
+                echo(line.rstrip(), err=True)
+                errors.append(line)
+        file.seek(0)
+        output = file.read()
+    echo(output.rstrip())
+    return process.returncode, output, "".join(errors)
+
+
+def _markdown(verdict: str, text: str) -> str:
+    if len(text) > OUTPUT_CHARACTERS_MAX:
+        half = OUTPUT_CHARACTERS_MAX // 2
+        text = f"{text[:half]}\n[the job's log has the rest]\n{text[-half:]}"
+    # Text from the system under test could end a fenced block, but not an indented one.
+    return f"## Amberio: {verdict}\n\n{textwrap.indent(text.rstrip(), '    ')}\n"
+
+
+def _junit_error(text: str) -> bytes:
+    suite = ElementTree.Element("testsuite", name="amberio", tests="1", failures="0", errors="1")
+    case = ElementTree.SubElement(suite, "testcase", classname="amberio", name="check")
+    ElementTree.SubElement(case, "error", message="could not check").text = text
+    xml: bytes = ElementTree.tostring(suite, encoding="utf-8", xml_declaration=True)
+    return xml
+
+
+if __name__ == "__main__":
+    sys.exit(run_job(sys.argv[1], Path(sys.argv[2])))

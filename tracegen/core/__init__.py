@@ -1,0 +1,1 @@
+"""The interfaces of the harness: System, Client, Workload, Nemesis, Scenario and History."""

@@ -1,0 +1,47 @@
+"""A flapping link: alternately down and up for a period each, so that nodes that reconnect are cut off again."""
+
+import asyncio
+from typing import Final
+
+from tracegen.core.nemesis import Scene, Seen, open_all, try_all
+
+PROBE_S: Final = 0.15
+
+
+class Flap:
+    """See `face.Nemesis`. It takes effect if links were seen down in a down period, and up in an up period."""
+
+    def __init__(self) -> None:
+        self._is_down = True
+
+    async def strike(self, scene: Scene) -> None:
+        self._down(scene)
+
+    async def hold(self, scene: Scene) -> Seen:
+        clock = asyncio.get_running_loop().time
+        downs, ups = 0, 0
+        while clock() < scene.end_s:
+            turn_s = min(clock() + scene.spec.period_s, scene.end_s)
+            crossings = await try_all(scene, scene.links, min(PROBE_S, scene.spec.period_s))
+            answered = [crossing.result == "answered" for crossing in crossings]
+            downs += self._is_down and not any(answered)
+            ups += not self._is_down and all(answered)
+            await asyncio.sleep(max(0.0, turn_s - clock()))
+            self._is_down = not self._is_down
+            if self._is_down:
+                self._down(scene)
+            else:
+                open_all(scene)
+        links = ", ".join(f"{source}>{target}" for source, target in scene.links)
+        return Seen(downs > 0 and ups > 0, f"{links} seen down in {downs} periods and up in {ups}")
+
+    async def heal(self, scene: Scene) -> None:
+        open_all(scene)
+
+    def _down(self, scene: Scene) -> None:
+        for link in scene.links:
+            wire = scene.cluster.wire(*link)
+            if scene.spec.how == "reset":
+                wire.cut()
+            else:
+                wire.stall()

@@ -1,0 +1,1 @@
+"""The runner: a scenario goes in, and a run directory comes out."""

@@ -1,0 +1,100 @@
+"""Asks the checker for a verdict on a run. The checker is a separate command, which writes verdict.json."""
+
+import asyncio
+import signal
+import sys
+import time
+from dataclasses import dataclass
+from typing import Final, Literal
+
+import msgspec
+
+from checker.scope import Scope
+from tracegen.core.errors import HarnessError
+from tracegen.core.run_paths import RunPlaces
+
+ACCEPTED: Final = 0
+REFUSED: Final = 1
+UNCHECKED: Final = 2
+PATIENCE_S: Final = 900.0
+TLC_S: Final = 600
+"""How long the checker waits for each TLC: less than we wait for the checker, so that it can say so itself."""
+STOP_S: Final = 10.0
+
+
+class Refusal(msgspec.Struct, frozen=True):
+    """An event that the spec does not allow, at `position` in its object's trace, or a rule that the history breaks."""
+
+    key: str = ""
+    event: str = ""
+    rule: str = ""
+    text: str = ""
+    position: int = 0
+
+
+class Verdict(msgspec.Struct, frozen=True):
+    """The fields of verdict.json that are used here; the checker's own type documents them."""
+
+    status: Literal["accepted", "refused", "unchecked"]
+    events: int = 0
+    traces: int = 0
+    refused: list[Refusal] = []  # msgspec copies a default that is an empty list
+    history: list[Refusal] = []
+    reasons: list[str] = []
+    problems: list[str] = []
+    stages: dict[str, float] = {}
+    scope: Scope = msgspec.field(default_factory=Scope)
+
+
+@dataclass(frozen=True)
+class Checked:
+    """A verdict, with the checker's exit code, its output, and how long it took."""
+
+    verdict: Verdict
+    exit_code: int
+    text: str
+    seconds: float
+
+
+async def verify(places: RunPlaces, *options: str) -> Checked:
+    """Run the checker on a run. Raises HarnessError if it leaves no verdict at all, not even 'unchecked'."""
+    start_s = time.monotonic()
+    file = places.verdict
+    file.unlink(missing_ok=True)
+    process = await asyncio.create_subprocess_exec(
+        sys.executable,
+        "-m",
+        "checker",
+        "verify",
+        str(places.root),
+        "--timeout",
+        str(TLC_S),
+        *options,
+        stdin=asyncio.subprocess.DEVNULL,
+        stdout=asyncio.subprocess.PIPE,
+        stderr=asyncio.subprocess.PIPE,
+    )
+    try:
+        async with asyncio.timeout(PATIENCE_S):
+            output, errors = await process.communicate()
+    except TimeoutError:
+        raise HarnessError(f"the checker has no verdict on {places.root} after {PATIENCE_S:g} s") from None
+    finally:
+        if process.returncode is None:
+            process.send_signal(signal.SIGINT)  # it stops its JVMs
+            try:
+                async with asyncio.timeout(STOP_S):
+                    await process.wait()
+            except TimeoutError:
+                process.kill()
+                await process.wait()
+    text = output.decode("utf-8", "replace")
+    exit_code = process.returncode if process.returncode is not None else UNCHECKED
+    try:
+        verdict = msgspec.json.decode(file.read_bytes(), type=Verdict)
+    except (OSError, msgspec.MsgspecError) as error:
+        text += errors.decode("utf-8", "replace")
+        raise HarnessError(
+            f"the checker left no verdict on {places.root} ({error}); it said:\n{text.strip()}"
+        ) from None
+    return Checked(verdict, exit_code, text, time.monotonic() - start_s)

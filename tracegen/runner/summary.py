@@ -1,0 +1,105 @@
+"""Summarises a run in a few lines of text. Pure: reports in, lines out."""
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from checker.history.amberio.operations import Operation, describe_outcomes
+from tracegen.core.run_paths import RunPlaces
+from tracegen.faults.inject import Injection
+from tracegen.runner.checking import Checked
+from tracegen.runner.report import RunReport
+
+WIDTH: Final = 11
+PROBLEMS_SHOWN: Final = 5
+REFUSALS_SHOWN: Final = 3
+
+
+def of_run(report: RunReport, injections: Sequence[Injection], operations: Sequence[Operation]) -> list[str]:
+    """The scenario, the faults, and whether the run is adequate as evidence."""
+    copies = report.replication
+    lines = [
+        line("scenario", f"{report.scenario}, seed {report.seed}: {report.says}"),
+        line(
+            "nodes",
+            f"{' '.join(report.nodes)}; {copies['factor']} replicas, {copies['min_write_replicas']} must have a write",
+        ),
+        line("operations", f"{len(operations):,} in {report.duration_s:g} s: {describe_outcomes(operations)}"),
+    ]
+    if report.archive is not None:
+        modes = sorted({mode.replace("_", "-") for mode in report.archive.modes.values()} - {"none"})
+        lines.insert(
+            2,
+            line("archive", f"{' and '.join(modes)} to {'a simulated S3' if report.backend == 'sim' else 'S3 (moto)'}"),
+        )
+    if "links" in report.versions:
+        lines.append(line("links", report.versions["links"]))
+    if report.mutants:
+        lines.append(line("mutants", f"{', '.join(report.mutants)}: broken on purpose"))
+    titles = ["faults", *[""] * len(injections)]
+    load_us = report.load_from_us  # times shown to users begin with the load
+    lines += [line(title, _fault(injection, load_us)) for title, injection in zip(titles, injections, strict=False)]
+    lines += [line("problem", problem) for problem in report.problems[:PROBLEMS_SHOWN]]
+    lines += [line("inadequate", reason) for reason in report.inadequate]
+    return lines
+
+
+def of_check(checked: Checked) -> list[str]:
+    """The checker's verdict."""
+    verdict = checked.verdict
+    lines = [line("events", f"{verdict.events:,} of {verdict.traces:,} objects replayed through the spec")]
+    lines += [line("" if number else "scope", text) for number, text in enumerate(verdict.scope.lines())]
+    match verdict.status:
+        case "accepted":
+            lines.append(line("verdict", f"accepted: {verdict.scope.claim('the spec')}"))
+        case "refused":
+            lines.append(line("verdict", f"REFUSED: {_refusals(checked)}"))
+            lines += [line("", text) for text in _reasons(checked)]
+        case "unchecked":
+            lines.append(line("verdict", "none: " + ("; ".join(verdict.reasons) or checked.text.strip())))
+    return lines
+
+
+def of_time(report: RunReport, checked: Checked | None, places: RunPlaces) -> list[str]:
+    """How long each stage took, and where to find the report."""
+    stages = dict(report.stages)
+    if checked is not None:
+        stages["verify"] = checked.seconds
+    times = ", ".join(f"{name} {seconds:.1f} s" for name, seconds in stages.items())
+    lines = [line("time", f"{times}; {sum(stages.values()):.1f} s in all")]
+    if checked is not None and places.html.exists():
+        lines.append(line("report", str(places.html)))
+    else:
+        lines.append(line("run", str(places.root)))
+    return lines
+
+
+def line(title: str, text: str) -> str:
+    """A titled line of a summary; the text may have several lines."""
+    indented = text.replace("\n", "\n" + " " * WIDTH)
+    return f"{title:{WIDTH}}{indented}"
+
+
+def _fault(injection: Injection, load_us: int) -> str:
+    hit = ", ".join(injection.nodes)
+    span = f"{(injection.start_us - load_us) / 1e6:.1f} to {(injection.end_us - load_us) / 1e6:.1f} s"
+    if not injection.bit:
+        return f"{injection.nemesis} {hit}, {span}: DID NOT BITE: {injection.probe}"
+    return f"{injection.nemesis} {hit}, {span}, during {injection.overlapping:,} operations: {injection.probe}"
+
+
+def _refusals(checked: Checked) -> str:
+    verdict = checked.verdict
+    parts = []
+    if verdict.refused:
+        parts.append(f"{len(verdict.refused)} objects did what the spec does not allow")
+    if verdict.history:
+        parts.append(f"clients saw {len(verdict.history)} times what no correct store shows")
+    if verdict.problems:
+        parts.append(f"{len(verdict.problems)} problems beside the protocol")
+    return ", ".join(parts) or "see the report"
+
+
+def _reasons(checked: Checked) -> Iterator[str]:
+    for refusal in (*checked.verdict.refused, *checked.verdict.history)[:REFUSALS_SHOWN]:
+        first = refusal.text.strip().splitlines()[:1]
+        yield f"{refusal.key}: {refusal.event or refusal.rule}: {first[0] if first else ''}"

@@ -1,0 +1,91 @@
+"""Chooses the next scenario: a newly drawn one, or a variation of one whose run reached something rare.
+
+As in fuzzing (M. Böhme et al., Coverage-based Greybox Fuzzing as Markov Chain, 2016): a scenario is worth varying while
+it reaches what few runs reach, and a variation is worth using while it finds something new. Deterministic: the same
+seeds and results give the same scenarios.
+"""
+
+import random
+from collections import Counter
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, replace
+from typing import Final
+
+from tracegen.core.scenario import Scenario
+from tracegen.search.guide.vary import VARIATIONS, Variation
+from tracegen.systems.amberio.watch.reached import Reached
+
+Draw = Callable[[int], Scenario]
+
+FRESH_SHARE: Final = 0.15
+FRESH_FIRST: Final = 8
+KEPT_MAX: Final = 64
+CHAIN_MAX: Final = 3
+
+
+@dataclass
+class Known:
+    """A scenario that reached something new, with everything that it reached and how often it has been varied."""
+
+    scenario: Scenario
+    tuples: frozenset[Reached]
+    varied: int = 0
+
+
+class Guide:
+    """Call `next` for a scenario, run it, and pass what it reached to `report`."""
+
+    def __init__(self, draw: Draw, name: str = "guide") -> None:
+        self._draw = draw
+        self._chance = random.Random(f"{name}/guide")
+        self._known: list[Known] = []
+        self._counts: Counter[Reached] = Counter()
+        self._tries: Counter[Variation] = Counter()
+        self._gains: Counter[Variation] = Counter()
+        self._used: dict[int, tuple[Variation, ...]] = {}
+
+    @property
+    def reached(self) -> frozenset[Reached]:
+        return frozenset(self._counts)
+
+    def next(self, seed: int) -> Scenario:
+        """The scenario for the run with this seed."""
+        if len(self._used) < FRESH_FIRST or not self._known or self._chance.random() < FRESH_SHARE:
+            self._used[seed] = ()
+            return self._draw(seed)
+        known = self._chance.choices(self._known, [self._worth(each) for each in self._known])[0]
+        known.varied += 1
+        ways = tuple(
+            self._chance.choices(VARIATIONS, [self._promise(way) for way in VARIATIONS])[0]
+            for _ in range(self._chance.randint(1, CHAIN_MAX))
+        )
+        self._used[seed] = ways
+        varied = known.scenario
+        for way in ways:
+            varied = way(self._chance, varied, self._draw(seed))
+        return replace(
+            varied, name=f"swarm-{seed}", says=f"What seed {seed} makes of {known.scenario.name}.", seed=seed
+        )
+
+    def report(self, seed: int, scenario: Scenario, tuples: Iterable[Reached]) -> frozenset[Reached]:
+        """Report what a run reached. Returns the part that is new."""
+        found = frozenset(tuples)
+        new = found - self._counts.keys()
+        self._counts.update(found)
+        for way in dict.fromkeys(self._used.get(seed, ())):
+            self._tries[way] += 1
+            self._gains[way] += bool(new)
+        if new:
+            self._known.append(Known(scenario, found))
+            if len(self._known) > KEPT_MAX:
+                self._known.remove(min(self._known, key=self._worth))
+        return new
+
+    def _worth(self, known: Known) -> float:
+        """High for a scenario that reached rare tuples; decreases each time it is varied."""
+        rarity = sum(1.0 / self._counts[each] ** 2 for each in known.tuples)
+        return rarity / (1 + known.varied)
+
+    def _promise(self, way: Variation) -> float:
+        """The share of tries that found something new, with a bonus for variations that were seldom tried."""
+        return (self._gains[way] + 1) / (self._tries[way] + 2)

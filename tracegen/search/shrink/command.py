@@ -1,0 +1,80 @@
+"""`tracegen shrink`: turns a failing run into a small scenario that fails in the same way."""
+
+import asyncio
+from pathlib import Path
+from typing import Annotated, Final
+
+import typer
+
+from checker.progress import Progress
+from checker.terminal import echo
+from tracegen.backends.choice import carry_out_on
+from tracegen.core.errors import HarnessError
+from tracegen.core.run_paths import RunPlaces
+from tracegen.runner import summary
+from tracegen.runner.checking import ACCEPTED, UNCHECKED, verify
+from tracegen.search.shrink.recorded import Trusted, require_trusted
+from tracegen.search.shrink.shrinking import BUDGET_S, Shrunk, shrink, write
+
+AGAIN: Final = "shrunk"
+
+
+def shrink_command(
+    run: Annotated[Path, typer.Argument(help="The directory of a run in which something is wrong.")],
+    out: Annotated[
+        Path | None, typer.Option(help="The scenario file to write.", show_default="RUN/shrunk.toml")
+    ] = None,
+    seconds: Annotated[float, typer.Option(min=1, max=3600, help="How long to look for something smaller.")] = BUDGET_S,
+    check: Annotated[bool, typer.Option(help="Run what is left once more, and have TLC judge it.")] = True,
+    trusted: Trusted = None,
+) -> None:
+    """Make a failing run small: fewer operations, faults, nodes and keys, until what is left reads like a story.
+
+    What the run's clients did and what was broken is done again on simulated nodes, less and less of it, as long as
+    it fails in the same way. A run of real processes can be shrunk if it also fails in the simulator.
+
+    \b
+    Example: tracegen sim --seeds 1..200
+             tracegen shrink runs/sim-17
+    """
+    try:
+        places = RunPlaces(run)
+        require_trusted(places, trusted or ())
+        with Progress("shrinking") as progress:
+            shrunk = shrink(places, seconds, progress.notify)
+        file = out or places.shrunk
+        write(shrunk, file)
+        echo("\n".join(summary_of(shrunk, file)))
+        if check:
+            raise typer.Exit(_confirm(shrunk, RunPlaces(run / AGAIN)))
+    except HarnessError as error:
+        echo(f"tracegen: {error}", err=True)
+        raise typer.Exit(UNCHECKED) from None
+
+
+def summary_of(shrunk: Shrunk, file: Path) -> list[str]:
+    """A summary of the result, in a few lines."""
+    small = shrunk.scenario
+    return [
+        f"{shrunk.operations_before:,} operations and {shrunk.faults_before} faults shrank to {len(small.operations)} "
+        f"and {len(small.faults)}, on {small.cluster.nodes} nodes ({shrunk.runs} runs, {shrunk.seconds:.1f} s): {file}",
+        "",
+        *shrunk.story,
+        *(f"{finding.by}: {finding.text}" for finding in shrunk.findings),
+    ]
+
+
+def _confirm(shrunk: Shrunk, places: RunPlaces) -> int:
+    """Run the small scenario once more, for TLC. Returns the exit code."""
+    if places.root.exists():
+        raise HarnessError(f"{places.root}: there is something already; remove it, or use --no-check")
+    small = shrunk.scenario
+
+    async def again() -> int:
+        await carry_out_on("sim", small, small.seed, places, mutants=shrunk.mutants)
+        checked = await verify(places)
+        echo("\n".join(summary.of_check(checked)))
+        accuses = any(finding.by != "run" for finding in shrunk.findings)
+        return 1 if accuses and checked.exit_code == ACCEPTED else 0
+
+    return asyncio.run(again())

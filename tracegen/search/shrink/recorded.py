@@ -1,0 +1,163 @@
+"""Turns a run into a scenario that lists every operation of its clients and every fault with its target.
+
+It is read from the run directory, so runs of any backend can be repeated. The final reads are omitted, as every run has
+its own. The liveness writes that follow them are kept, as ordinary operations.
+"""
+
+import shlex
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Annotated, Final, TypeVar
+
+import msgspec
+import typer
+
+from tracegen.core import scenario as scenarios
+from tracegen.core.errors import HarnessError
+from tracegen.core.fault_spec import FaultSpec
+from tracegen.core.history import Operation
+from tracegen.core.run_paths import RunPlaces
+from tracegen.core.scenario import Scenario, Workload
+from tracegen.core.schedule import PlannedFault, plan
+from tracegen.faults.inject import Injection
+from tracegen.mutants import catalogue
+from tracegen.runner.report import RunReport
+from tracegen.systems.amberio.operations import CONDITION_OF, RETRIES_MAX, Listed
+from tracegen.systems.amberio.workload.alive import CLIENTS
+from tracegen.systems.amberio.workload.existing import BEFORE
+from tracegen.systems.amberio.workload.first import FIRST
+
+LAST_LOOK: Final = "final-"
+T = TypeVar("T")
+Trusted = Annotated[
+    list[str] | None, typer.Option("--mutant", help="Allow this file among the run's mutants; it is code (repeatable).")
+]
+
+
+class _Mutants(msgspec.Struct):
+    mutants: tuple[str, ...] = ()
+
+
+def require_trusted(places: RunPlaces, files: Sequence[str]) -> None:
+    """Raise HarnessError unless each mutant of the run is built in, or one of these: the run may be a stranger's."""
+    for name in _read(places, _Mutants).mutants:
+        if name not in files and name not in catalogue.names():
+            raise HarnessError(
+                f"{places.run} names a mutant's file, which is code; if you trust it, add --mutant {shlex.quote(name)}"
+            )
+
+
+def report_of(places: RunPlaces) -> RunReport:
+    """The run's report. Raises HarnessError if this is not a run directory."""
+    return _read(places, RunReport)
+
+
+def _read(places: RunPlaces, kind: type[T]) -> T:
+    try:
+        return msgspec.json.decode(places.run.read_bytes(), type=kind)
+    except (OSError, msgspec.MsgspecError) as error:
+        raise HarnessError(f"{places.root} is not the directory of a run: {error}") from error
+
+
+def recorded(places: RunPlaces) -> Scenario:
+    """The run as a list of operations and faults. Raises HarnessError if the run directory is incomplete."""
+    report = report_of(places)
+    scenario = scenarios.load(places.scenario)
+    history, injections = places.history.read_bytes(), places.faults.read_bytes()
+    operations = msgspec.json.Decoder(Operation).decode_lines(history)
+    struck = {each.name: each for each in msgspec.json.Decoder(Injection).decode_lines(injections)}
+    faults = tuple(
+        _fault(planned, struck.get(planned.name), report.load_from_us) for planned in plan(scenario, report.seed)
+    )
+    listed = list_operations(operations, scenario, report.load_from_us)
+    return replace(
+        scenario,
+        name=f"{scenario.name}-{report.seed}",
+        group="recorded",
+        duration_s=max((scenario.duration_s, *(each.at_s for each in listed), *(fault.ends_s for fault in faults))),
+        workload=Workload(
+            api=scenario.workload.api,
+            versioning=scenario.workload.versioning,
+            encryption=scenario.workload.encryption,
+            deadline_s=scenario.workload.deadline_s,
+        ),
+        faults=faults,
+        operations=listed,
+        prefix=scenario.key_prefix,
+    )
+
+
+def list_operations(history: Sequence[Operation], scenario: Scenario, load_from_us: int) -> tuple[Listed, ...]:
+    """The clients' operations by time. Each client's numbers increase, as it has one operation at a time."""
+    ordered = sorted(history, key=lambda operation: (operation.invoke_us, operation.client, operation.op))
+    prefix = scenario.key_prefix
+    return tuple(
+        Listed(
+            at_s=max(0.0, (operation.invoke_us - load_from_us) / 1e6),
+            client=_client(operation),
+            node=operation.tried[0] if operation.tried else operation.node,
+            kind=_kind(operation),
+            key=operation.path.removeprefix(prefix),
+            op=operation.op,
+            size_bytes=(operation.size_bytes or 0) if operation.kind == "put" and not _replays(operation) else 0,
+            then=operation.tried[1 : RETRIES_MAX + 1],
+            again=_replays(operation),
+            span=operation.span or (0, 0),
+            page=operation.page or 1000,
+            made_by=operation.made_by or "",
+            source=(operation.source or "").removeprefix(prefix),
+            parts=operation.parts or 1,
+            hold_s=operation.hold_s,
+            like="" if _replays(operation) or (operation.parts and operation.source) else operation.like,
+        )
+        for operation in ordered
+        if _client(operation)
+    )
+
+
+def _client(operation: Operation) -> str:
+    """The client's name in the list; "" for operations that are omitted."""
+    if operation.client in (FIRST, BEFORE):
+        return ""  # every run has these writes before its load
+    if operation.client.startswith(CLIENTS):
+        return operation.client.removeprefix(LAST_LOOK)
+    return "" if operation.client.startswith(LAST_LOOK) else operation.client
+
+
+def _replays(operation: Operation) -> int:
+    """The number of the put that this operation sends again; 0 if it is a write of its own."""
+    if operation.write_id is None:
+        return 0
+    if _is_late(operation):
+        return int(operation.used_id.rpartition("-")[2])
+    first = int(operation.write_id.rpartition("-")[2])
+    return 0 if first == operation.op else first
+
+
+def _is_late(operation: Operation) -> bool:
+    """Is it a finished put that was sent again when nodes may have forgotten it?"""
+    return bool(operation.used_id and operation.like)
+
+
+def _kind(operation: Operation) -> str:
+    if operation.kind == "get" and operation.span is not None:
+        return "get_range"
+    if _replays(operation):
+        return "put_replay_late" if _is_late(operation) else "put_replay"
+    if operation.parts and operation.source:
+        return "multipart_copy"
+    asked = {condition: f"_if_{name}" for name, condition in CONDITION_OF.items()}
+    word: str = "delete" if operation.kind == "mark" else "multipart" if operation.parts else operation.kind
+    if operation.of_version is not None or operation.source_version is not None:
+        word += "_version"
+    return word + asked.get(operation.condition, "")
+
+
+def _fault(planned: PlannedFault, injection: Injection | None, load_from_us: int) -> FaultSpec:
+    """The fault with the actual target and time."""
+    hit = planned.nodes or (injection.nodes if injection else ())
+    target = "+".join(hit) if hit and planned.spec.target != "all" else planned.spec.target
+    at_s, for_s = planned.start_s, planned.spec.for_s
+    if injection and injection.held_s:
+        at_s, for_s = (injection.start_us - load_from_us) / 1e6, max(for_s, injection.held_s)
+    return replace(planned.spec, at_s=at_s, for_s=for_s, jitter_s=0.0, times=1, every_s=0.0, target=target)

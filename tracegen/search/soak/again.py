@@ -1,0 +1,82 @@
+"""Checks kept runs again with the current spec and checker, or repeats them."""
+
+from dataclasses import dataclass
+from pathlib import Path
+
+import msgspec
+
+from checker.progress import Notify
+from tracegen.backends.choice import carry_out_on
+from tracegen.core import scenario as scenarios
+from tracegen.core.errors import HarnessError
+from tracegen.core.run_paths import RunPlaces, new_run
+from tracegen.runner.checking import Checked, Verdict, verify
+from tracegen.search.shrink.recorded import report_of
+
+
+@dataclass(frozen=True)
+class Judged:
+    """A run and its verdict. `was` is the earlier one, "" if there was none."""
+
+    run: str
+    was: str
+    now: str
+    problems: tuple[str, ...] = ()
+    why: str = ""
+
+    @property
+    def is_same(self) -> bool:
+        return self.was in ("", self.now)
+
+
+def runs_below(paths: list[Path]) -> list[RunPlaces]:
+    """The run directories at or below these paths. Raises HarnessError if a path has none."""
+    found = []
+    for path in paths:
+        inside = [path] if (path / "run.json").is_file() else sorted(file.parent for file in path.rglob("run.json"))
+        if not inside:
+            raise HarnessError(f"{path} is not the directory of a run, nor are there any in it")
+        found += [RunPlaces(run) for run in inside]
+    return found
+
+
+async def judge_again(places: RunPlaces) -> Judged:
+    """Check a kept run with the current checker."""
+    was = _verdict(places)
+    checked = await verify(places)
+    return Judged(str(places.root), was, checked.verdict.status, why=first_reason(checked))
+
+
+async def run_again(places: RunPlaces, notify: Notify) -> tuple[Judged, RunPlaces]:
+    """Repeat a run with the same scenario, seed, backend and mutants, in a new directory beside it."""
+    report = report_of(places)
+    was = _verdict(places) or (await verify(places)).verdict.status
+    scenario = scenarios.load(places.scenario)
+    again = new_run(places.root.parent, f"{places.root.name}-again")
+    await carry_out_on(report.backend, scenario, report.seed, again, mutants=report.mutants, notify=notify)
+    notify("checking")
+    checked = await verify(again)
+    return Judged(str(again.root), was, checked.verdict.status, why=first_reason(checked)), again
+
+
+def first_reason(checked: Checked) -> str:
+    """The first reason why a run is not accepted, in one line; "" if it is."""
+    verdict = checked.verdict
+    for refusal in (*verdict.refused, *verdict.history):
+        return f"{refusal.key}: {refusal.event or refusal.rule}"
+    return next(iter((*verdict.problems, *verdict.reasons)), "")
+
+
+def what_went_wrong(checked: Checked) -> str:
+    """The reason why a run failed, in one line; "" if it did not. An inadequate run has not failed."""
+    return first_reason(checked) if checked.verdict.status == "refused" else ""
+
+
+def _verdict(places: RunPlaces) -> str:
+    """The last verdict; "" if the run was never checked."""
+    try:
+        return msgspec.json.decode(places.verdict.read_bytes(), type=Verdict).status
+    except FileNotFoundError:
+        return ""
+    except msgspec.MsgspecError as error:
+        raise HarnessError(f"{places.verdict} cannot be read: {error}") from error

@@ -1,0 +1,329 @@
+"""Draws a scenario from a seed: cluster, load and faults. Pure, and the same for ever for a given seed.
+
+Swarm testing (Groce et al., 2012): a run with few kinds of operations and faults goes deeper than one with all of them,
+so each seed first draws what to leave out. A correct server must survive every drawn scenario: all faults heal before
+the load ends, and bits rot only where there is another copy.
+"""
+
+import itertools
+import random
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from tracegen.core.fault_spec import ARCHIVE_NEMESES, LOSES_COPIES, FaultSpec
+from tracegen.core.scenario import ClusterShape, Scenario, SizeRange, Workload
+from tracegen.faults.inject import MID_WRITE_PATIENCE_S
+from tracegen.search.swarm.draw_archive import draw_archive
+from tracegen.search.swarm.draw_rare import (
+    ANSWER_MS,
+    LATE,
+    with_long_archive,
+    with_rare_faults,
+    with_rare_load,
+    with_rare_shape,
+)
+from tracegen.systems.amberio.operations import NATIVE, S3
+
+OPERATIONS: Final = 200
+"""The approximate number of client operations in a run."""
+NODES: Final = {1: 4, 2: 6, 3: 45, 4: 12, 5: 20, 6: 5, 7: 8}
+"""The weight of each cluster size."""
+FAULTS: Final = {0: 8, 1: 26, 2: 28, 3: 22, 4: 16}
+S3_SHARE: Final = 0.3
+"""The share of seeds whose clients use S3."""
+S3_OPERATIONS: Final = 70
+VERSIONING: Final = {"enabled": 6, "off": 2, "suspended": 2}
+REST_S: Final = (0.0, 0.2, 1.0)
+"""The pause between a node's searches for missed heads; 0: it never searches, and catches up at the next write."""
+TOMBSTONE_GRACE_S: Final = (0.0, 2.5)
+"""The least age at which tombstones are collected; 0: they are kept. It exceeds the time for which clients retry a
+write, so that retries still find its record.
+"""
+DISKS: Final = (1, 1, 1, 2)
+"""The number of disks per node."""
+GRACE_S: Final = (0.0, 0.1, 0.5)
+"""How long a part that no head names is kept; 0: longer than any run."""
+LOST_SHARE: Final = 0.5
+"""The share of runs with a node's death in which the node also loses its disk."""
+ROTTEN_SHARE: Final = 0.5
+"""The share of the remaining ones in which some of its rows rot."""
+BAD_SECTORS_SHARE: Final = 0.4
+"""How often parts become unreadable instead of rotten."""
+NO_POWER_SHARE: Final = 0.7
+"""How often a disk with errors loses power soon after."""
+QUIET_S: Final = 0.3
+"""The least time before the first fault, after the last one, and between two whose repairs could conflict."""
+TRIES: Final = 12
+
+OLD_COPY_SHARE: Final = 0.15
+OLD_COPY_S: Final = (0.4, 2.5)
+"""The age of a disk's copy when it is restored."""
+OF_NODES: Final = (
+    "kill",
+    "pause",
+    "restart",
+    "power_cut",
+    "disk_full",
+    "disk_error",
+    "slow_disk",
+    "bit_rot",
+    "clock_jump",
+    "clock_skew",
+)
+OF_BODIES: Final = ("kill", "power_cut", "bit_rot", "disk_full", "drop", "flap")
+"""Faults that can lose bodies, even if they do not strike at a certain moment."""
+OF_LINKS: Final = ("partition", "one_way", "flap", "delay", "drop", "mangle", "half_open")
+
+
+def draw(seed: int) -> Scenario:
+    """The scenario of a seed."""
+    chance = random.Random(f"{seed}/swarm")
+    healing = random.Random(f"{seed}/healing")
+    shape = replace(
+        _shape(chance),
+        heal_every_s=healing.choice(REST_S),
+        disks_per_node=random.Random(f"{seed}/disks").choice(DISKS),
+        parts_grace_s=healing.choice(GRACE_S),
+        tombstone_grace_s=random.Random(f"{seed}/forgetting").choice(TOMBSTONE_GRACE_S),
+    )
+    duration_s = round(chance.uniform(2.0, 5.0), 2)
+    workload = _workload(chance, shape, duration_s)
+    speaks = random.Random(f"{seed}/swarm/api")
+    if speaks.random() < S3_SHARE:
+        workload = _in_s3(speaks, workload, shape, duration_s)
+    if any(kind.startswith("multipart") for kind in workload.mix):
+        # a part that is registered when its grace period ends was never acknowledged, but the disk audit cannot tell
+        shape = replace(shape, parts_grace_s=0.0)
+    workload = with_rare_load(seed, workload)
+    shape = with_rare_shape(seed, shape, workload)
+    has_parts = any(size.max_bytes > 65_536 for size in workload.sizes)
+    kinds = _kinds(chance, shape, has_parts)
+    faults = _with_a_lost_disk(random.Random(f"{seed}/lost"), shape, _faults(chance, shape, kinds, duration_s))
+    faults = _or_an_old_copy(random.Random(f"{seed}/old-copy"), shape, faults, duration_s)
+    faults = _with_rotten_rows(random.Random(f"{seed}/rows"), shape, faults)
+    faults = _and_then_no_power(random.Random(f"{seed}/errors"), faults, duration_s)
+    faults = with_rare_faults(seed, shape, faults)
+    if random.Random(f"{seed}/sectors").random() < BAD_SECTORS_SHARE:
+        faults = tuple(
+            replace(fault, nemesis="bad_sectors") if fault.nemesis == "bit_rot" else fault for fault in faults
+        )
+    name = f"swarm-{seed}"
+    archive, of_archive = draw_archive(random.Random(f"{seed}/swarm/archive"), shape, f"{name}/", duration_s)
+    scenario = Scenario(
+        name=name,
+        says=f"What seed {seed} draws.",
+        group="swarm",
+        duration_s=duration_s,
+        seed=seed,
+        cluster=shape,
+        workload=workload,
+        faults=tuple(sorted((*faults, *of_archive), key=lambda fault: fault.at_s)),
+        path=Path(f"{name}.toml"),
+        archive=archive,
+    )
+    return with_long_archive(seed, scenario)
+
+
+def _shape(chance: random.Random) -> ClusterShape:
+    nodes = _weighted(chance, NODES)
+    factor = min(nodes, _weighted(chance, {1: 6, 2: 8, 3: 60, 4: 8, 5: 18}))
+    majority = factor // 2 + 1
+    needed = majority if chance.random() < 0.75 else chance.randint(majority, factor)
+    return ClusterShape(nodes, factor, needed)
+
+
+def _workload(chance: random.Random, shape: ClusterShape, duration_s: float) -> Workload:
+    per_node = chance.randint(1, max(1, 8 // shape.nodes))
+    clients = per_node * shape.nodes
+    # with many keys, faults often hit a key that is still unused
+    keys = chance.randint(1, 6) if chance.random() < 0.85 else chance.randint(10, 24)
+    hot_keys = chance.randint(0, min(2, keys))
+    loop = chance.choice(("open", "closed"))
+    kinds = {"put": 10.0, "get": 8.0} | {
+        kind: round(chance.uniform(0.5, 6.0), 1) for kind in NATIVE if kind != LATE and chance.random() < 0.5
+    }
+    if chance.random() < 0.15:
+        del kinds["get"]
+    return Workload(
+        clients_per_node=per_node,
+        loop=loop,
+        rate_per_s=round(OPERATIONS / duration_s, 1),
+        think_ms=_think_ms(OPERATIONS, duration_s, clients),
+        keys=keys,
+        hot_keys=hot_keys,
+        hot_share=round(chance.random(), 2) if hot_keys else 0.0,
+        roam=round(chance.choice((0.0, 0.2, 1.0)) * chance.random(), 2),
+        deadline_s=round(chance.uniform(0.3, 2.0), 2),
+        retries=chance.randint(0, 3),
+        mix=kinds,
+        sizes=_sizes(chance),
+    )
+
+
+def _in_s3(chance: random.Random, workload: Workload, shape: ClusterShape, duration_s: float) -> Workload:
+    """The same load for clients that use S3, with its own kinds, and fewer operations, as each is more work."""
+    (versioning,) = chance.choices(tuple(VERSIONING), tuple(VERSIONING.values()))
+    kinds = {"put": 10.0, "get": 8.0} | {
+        kind: round(chance.uniform(0.5, 6.0), 1) for kind in S3 if chance.random() < 0.5
+    }
+    return replace(
+        workload,
+        api="s3",
+        versioning=versioning,
+        mix=kinds,
+        rate_per_s=round(S3_OPERATIONS / duration_s, 1),
+        think_ms=_think_ms(S3_OPERATIONS, duration_s, workload.clients_per_node * shape.nodes),
+    )
+
+
+def _think_ms(operations: int, duration_s: float, clients: int) -> float:
+    """The think time with which all clients together perform about this many operations."""
+    return round(max(0.0, 1000 * duration_s * clients / operations - ANSWER_MS), 1)
+
+
+def _sizes(chance: random.Random) -> tuple[SizeRange, ...]:
+    """Mostly small bodies. Some runs have a few that are stored as parts, or are close to that limit."""
+    small = SizeRange(20.0, 0 if chance.random() < 0.3 else 1, chance.choice((8, 200, 2000)))
+    what = chance.random()
+    if what < 0.55:
+        return (small,)
+    if what < 0.7:
+        return small, SizeRange(2.0, 65_530, 65_542)
+    return small, SizeRange(chance.choice((3.0, 10.0, 40.0)), 66_000, chance.choice((70_000, 140_000)))
+
+
+def _kinds(chance: random.Random, shape: ClusterShape, has_parts: bool) -> list[str]:
+    """The kinds of faults that may occur in this run."""
+    able = [*OF_NODES, *(OF_LINKS if shape.nodes > 1 else ())]
+    if not has_parts or shape.factor < 3:
+        able.remove("bit_rot")
+    elif chance.random() < 0.5:
+        able = list(OF_BODIES)  # bodies are rare, and few faults affect them
+    return chance.sample(able, min(len(able), chance.randint(1, 4)))
+
+
+def _faults(chance: random.Random, shape: ClusterShape, kinds: list[str], duration_s: float) -> tuple[FaultSpec, ...]:
+    found: list[FaultSpec] = []
+    for _ in range(_weighted(chance, FAULTS)):
+        for _ in range(TRIES):
+            fault = draw_fault(chance, shape, chance.choice(kinds), duration_s)
+            if all(may_both_be(fault, other) for other in found):
+                found.append(fault)
+                break
+    return tuple(sorted(found, key=lambda fault: fault.at_s))
+
+
+def _with_a_lost_disk(
+    chance: random.Random, shape: ClusterShape, faults: tuple[FaultSpec, ...]
+) -> tuple[FaultSpec, ...]:
+    """The same faults, but one node that dies may lose its disk; only one, as two could hold all copies."""
+    ends = [fault for fault in faults if fault.nemesis in ("kill", "power_cut", "restart") and "+" not in fault.target]
+    is_rotten = any(fault.nemesis == "bit_rot" for fault in faults)
+    if not ends or is_rotten or shape.factor < 2 or chance.random() >= LOST_SHARE:
+        return faults
+    dies = chance.choice(ends)
+    return tuple(replace(fault, nemesis="disk_lost") if fault is dies else fault for fault in faults)
+
+
+def _or_an_old_copy(
+    chance: random.Random, shape: ClusterShape, faults: tuple[FaultSpec, ...], duration_s: float
+) -> tuple[FaultSpec, ...]:
+    """The same faults; or, in a few of the longer runs, only a disk that is restored from an old copy."""
+    if shape.factor < 2 or duration_s < max(OLD_COPY_S) + 1 or chance.random() >= OLD_COPY_SHARE:
+        return faults
+    node = chance.choice(shape.node_ids)
+    return (FaultSpec("disk_restored", QUIET_S, chance.choice(OLD_COPY_S), target=node),)
+
+
+def _with_rotten_rows(
+    chance: random.Random, shape: ClusterShape, faults: tuple[FaultSpec, ...]
+) -> tuple[FaultSpec, ...]:
+    """The same faults, but rows of one node that dies may rot, unless other faults lose copies, too."""
+    ends = [fault for fault in faults if fault.nemesis in ("kill", "restart") and "+" not in fault.target]
+    loses_copies = any(fault.nemesis in ("bit_rot", "disk_lost", "disk_restored") for fault in faults)
+    if not ends or loses_copies or shape.factor < 2 or chance.random() >= ROTTEN_SHARE:
+        return faults
+    dies = chance.choice(ends)
+    return tuple(replace(fault, nemesis="rotten_rows") if fault is dies else fault for fault in faults)
+
+
+def _and_then_no_power(
+    chance: random.Random, faults: tuple[FaultSpec, ...], duration_s: float
+) -> tuple[FaultSpec, ...]:
+    """The same faults, perhaps with a power cut after disk errors, which reveals what a failed sync has lost."""
+    failed = next((fault for fault in faults if fault.nemesis == "disk_error"), None)
+    if failed is None or len(faults) == max(FAULTS) or chance.random() >= NO_POWER_SHARE:
+        return faults
+    at_s = round(failed.at_s + failed.for_s + QUIET_S + chance.uniform(0.0, 0.5), 2)
+    cut = FaultSpec("power_cut", at_s, QUIET_S, target=failed.target)
+    if at_s + 2 * QUIET_S > duration_s or not all(may_both_be(cut, other) for other in faults):
+        return faults
+    return (*faults, cut)
+
+
+def may_both_be(one: FaultSpec, other: FaultSpec) -> bool:
+    """Can both faults be told apart and repaired independently? Two of one node, or of links, must not overlap."""
+    if {one.nemesis, other.nemesis} <= LOSES_COPIES:
+        return False
+    if one.nemesis != other.nemesis and {one.nemesis, other.nemesis} & set(ARCHIVE_NEMESES):
+        return True
+    if "disk_restored" in (one.nemesis, other.nemesis):
+        return False  # whether the old copy is detected depends on which nodes are up
+    if (one.nemesis in OF_LINKS) != (other.nemesis in OF_LINKS):
+        return True
+    if one.nemesis in (*OF_NODES, "bad_sectors", "disk_lost", "rotten_rows") and not set(one.target.split("+")) & set(
+        other.target.split("+")
+    ):
+        return True
+    first, second = sorted((one, other), key=lambda fault: fault.at_s)
+    waits_s = MID_WRITE_PATIENCE_S if first.when == "mid_write" else 0.0
+    return first.at_s + waits_s + first.for_s + QUIET_S <= second.at_s
+
+
+def draw_fault(chance: random.Random, shape: ClusterShape, nemesis: str, duration_s: float) -> FaultSpec:
+    for_s = round(min(chance.uniform(0.2, 2.0), duration_s - 2 * QUIET_S), 2)
+    at_s = round(chance.uniform(QUIET_S, duration_s - for_s - QUIET_S), 2)
+    about: dict[str, object] = {}
+    match nemesis:
+        case "partition" | "flap" | "one_way":
+            about["how"] = chance.choice(("reset", "stall"))
+            if nemesis == "one_way":
+                about["direction"] = chance.choice(("out", "in"))
+            elif nemesis == "flap":
+                about["period_s"] = round(min(chance.uniform(0.1, 0.5), for_s / 3), 2)  # down, up, and down again
+        case "delay":
+            about["delay_ms"] = round(chance.choice((5.0, 50.0, 500.0)) * chance.uniform(0.5, 2.0), 1)
+            about["delay_jitter_ms"] = round(chance.uniform(0.0, 100.0), 1)
+        case "slow_disk":
+            about["delay_ms"] = round(chance.choice((10.0, 100.0)) * chance.uniform(0.5, 2.0), 1)
+            about["delay_jitter_ms"] = round(chance.uniform(0.0, 100.0), 1)
+        case "drop":
+            about["period_s"] = round(chance.uniform(0.1, 0.6), 2)
+        case "kill" | "power_cut" | "pause" | "restart":
+            about["when"] = chance.choice(("at_once", "mid_write"))
+        case "disk_full":
+            about["room_bytes"] = chance.choice((0, 5_000, 100_000))
+        case "clock_jump" | "clock_skew":
+            about["skew_ms"] = float(chance.choice((-1, 1)) * chance.choice((50, 2_000, 600_000, 86_400_000)))
+        case "mangle":
+            for share in ("drop_share", "double_share", "overtake_share"):
+                about[share] = chance.choice((0.0, 0.05, 0.2)) if share != "overtake_share" else 0.1
+            about["alter_share"] = chance.choice((0.0, 0.02))
+    return FaultSpec(nemesis, at_s, for_s, target=_target(chance, shape, nemesis), **about)  # type: ignore[arg-type]
+
+
+def _target(chance: random.Random, shape: ClusterShape, nemesis: str) -> str:
+    """Mostly one node, sometimes several or all. Faults of links hit at most half of the nodes."""
+    most = shape.nodes
+    if nemesis in OF_LINKS:
+        most = max(1, shape.nodes // 2)
+    if nemesis in ("bit_rot", "restart"):
+        most = 1
+    count = 1 if chance.random() < 0.7 else chance.randint(1, most)
+    return "+".join(sorted(chance.sample(shape.node_ids, count)))
+
+
+def _weighted(chance: random.Random, weights: dict[int, int]) -> int:
+    (found,) = chance.choices(tuple(weights), cum_weights=tuple(itertools.accumulate(weights.values())))
+    return found

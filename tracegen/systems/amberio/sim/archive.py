@@ -1,0 +1,331 @@
+"""The simulated archive: S3 in memory, in virtual time, with outages, throttling and lost answers.
+
+It belongs to no node: a request in flight survives its sender, and stored objects survive all nodes. Each node has its
+own route to it, which can be cut off separately, and uses it through the server's own S3 client (`boto.py`).
+All randomness comes from one seeded source.
+"""
+
+import asyncio
+import contextvars
+import random
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Final, Literal
+
+from impl.archive.bucket import ALWAYS, Bucket, Label
+from impl.archive.interface import Archived
+from impl.archive.s3 import S3Bucket
+from tracegen.backends.archive.interface import Change, Existing, Held, Outage, Way
+from tracegen.backends.sim.glitch import Kind, glitch_of_call
+from tracegen.backends.sim.loop import SimLoop
+from tracegen.core.cluster import Crossing
+from tracegen.systems.amberio.sim.boto import Fields, Request, SimClient
+from tracegen.systems.amberio.sim.environment import SimClock
+from tracegen.systems.amberio.sim.fake_bucket import Failure, Shelf, generation_of, sha256_of
+
+LATENCY_S: Final = (0.005, 0.05)
+BYTES_PER_S: Final = 20e6
+
+WRITES: Final = ("put_object", "delete_object", "complete_upload")
+FASTEST_LATE: Final = 0.3
+"""A late request is delayed by at least this share of `late_s`."""
+FOR_EVER_S: Final = float("inf")
+
+
+@dataclass
+class Faults:
+    """The current faults of the archive for all nodes. Each node's route has its own faults in addition.
+
+    Probabilities are per request. `only` restricts them to these S3 operations; empty means all.
+
+    - `outage`: no request arrives, and answers to earlier requests are lost.
+    - `slow_s`: each request is delayed by a random time, up to this.
+    - `throttle`: refused with 503 SlowDown, which asks to retry after `retry_after_s` if that is not None.
+    - `fail`: an internal error, 500; half of these requests are carried out all the same.
+    - `lose`: carried out, but the answer is lost; half of these connections break, the others stay silent.
+    - `refuse`: the access keys are no longer valid.
+    """
+
+    outage: Outage | None = None
+    slow_s: float = 0.0
+    throttle: float = 0.0
+    retry_after_s: float | None = None
+    fail: float = 0.0
+    lose: float = 0.0
+    refuse: bool = False
+    only: frozenset[str] = frozenset()
+
+
+class SimBucket:
+    """The bucket and its faults; see `tracegen.backends.archive.interface.ArchiveBehind`.
+
+    Requests that were sent more than `request_life_s` ago are refused. `late` counts the requests that are held back
+    now. `done` counts the effects of faults, by name; `requests` counts the requests that arrived, by S3 operation,
+    without those that an outage stopped. `in_flight` is the number of requests in progress, `in_flight_most` its
+    maximum so far. `on_change` is called after each write.
+    """
+
+    def __init__(
+        self, loop: SimLoop, draw: random.Random, nodes: Sequence[str] = (), request_life_s: float = FOR_EVER_S
+    ) -> None:
+        self.faults = Faults()
+        self.on_change: Callable[[], None] = lambda: None
+        self.late = 0
+        self.cut_off: set[str] = set()
+        self.refused_keys: set[str] = set()
+        self.failing_keys: set[str] = set()
+        self.done: Counter[str] = Counter()
+        self.requests: Counter[str] = Counter()
+        self.in_flight = 0
+        self.in_flight_most = 0
+        self._loop = loop
+        self._draw = draw
+        self._shelf = Shelf(loop.time)
+        self._life_s = request_life_s
+        self._ways = {node: Way() for node in nodes}
+        self._left_in_silence: list[_Asked] = []
+
+    def access(self, name: str) -> Bucket:
+        """The bucket as this node reaches it. While the name is in `cut_off`, the node sees a silent outage."""
+        client = SimClient(self._shelf, partial(self._send, name))
+        return S3Bucket(client, "simulated", client, FOR_EVER_S, SimClock(self._loop))
+
+    # -- for the harness
+
+    def hold(self, existing: Sequence[Existing], metadata: Mapping[str, str] | None = None) -> None:
+        """Have these objects from the start, each with this metadata."""
+        for each in existing:
+            self._shelf.put_object(each.key, each.body, Label(each.content_type, dict(metadata or {})), ALWAYS)
+        self._shelf.changes.clear()
+
+    def objects(self) -> dict[str, tuple[Archived, bytes]]:
+        """All objects by key, as stored."""
+        return dict(self._shelf.objects)
+
+    @property
+    def uploads(self) -> int:
+        """Multipart uploads that have begun and are neither completed nor aborted."""
+        return len(self._shelf.uploads)
+
+    def rot(self, key: str) -> None:
+        """Flip a bit of an object, which must not be empty."""
+        about, content = self._shelf.objects[key]
+        rotten = bytearray(content)
+        rotten[self._draw.randrange(len(content))] ^= 1 << self._draw.randrange(8)
+        self._shelf.objects[key] = (about, bytes(rotten))
+
+    def way(self, node: str) -> Way:
+        return self._ways[node]
+
+    def end_hanging_requests(self, node: str) -> None:
+        waiting = [asked for asked in self._left_in_silence if asked.name == node]
+        self._left_in_silence = [asked for asked in self._left_in_silence if asked.name != node]
+        for asked in waiting:
+            asked.settle(Failure())
+
+    async def try_way(self, node: str, patience_s: float) -> Crossing:
+        began_s = self._loop.time()
+        result: Literal["answered", "broken", "stalled"]
+        try:
+            async with asyncio.timeout(patience_s):
+                reply = await self._send(node, Request("list_objects", dict))
+            result = "broken" if reply == Failure() else "answered"
+        except TimeoutError:
+            result = "stalled"
+        return Crossing(result, (self._loop.time() - began_s) * 1000)
+
+    async def contents(self) -> dict[str, Held]:
+        return {
+            key: Held(len(content), sha256_of(content), generation_of(about.metadata))
+            for key, (about, content) in self._shelf.objects.items()
+        }
+
+    def had_part(self, digest: str) -> bool:
+        """Did any object ever have a part with this SHA-256, if split as nodes split bodies?"""
+        return digest in self._shelf.digests
+
+    def changes(self) -> Sequence[Change]:
+        return self._shelf.changes
+
+    # -- a request in flight
+
+    def _send(self, name: str, request: Request) -> "asyncio.Future[Fields | Failure]":
+        asked = _Asked(name, request, self._loop.create_future(), self._loop.time())
+        slow_s = self._draw.random() * self.faults.slow_s
+        if slow_s:
+            self.done["slow"] += 1
+        slow_s += self._slow_s_of_way(name) + asked.held_s("late_call")
+        self._later(slow_s, request.size_bytes, lambda: self._arrive(asked))
+        return asked.answered
+
+    def _arrive(self, asked: "_Asked") -> None:
+        fate = self._draw_fate(asked.operation)
+        if self._is_kept_away(asked):
+            return
+        way = self._ways.get(asked.name)
+        if way is not None and (asked.key in self.refused_keys or way.faults.refuses(asked.key)):
+            way.done["refuse"] += 1
+            fate = _Fate(False, Failure(403, "AccessDenied"))
+        elif asked.key in self.failing_keys:
+            fate = _Fate(False, Failure(500, "InternalError"))
+        elif asked.glitch and asked.glitch.kind in ("failed_call", "lost_answer"):
+            fate = _Fate(asked.glitch.kind == "lost_answer", Failure())
+        else:
+            fate = self._draw_fate_of_way(asked) or fate
+        if fate.late_s:
+            self._hold_back(asked, fate)
+        else:
+            self._carry_out(asked, fate)
+
+    def _hold_back(self, asked: "_Asked", fate: "_Fate") -> None:
+        self.late += 1
+        if not fate.is_silent:
+            asked.settle(Failure())
+        self._later(fate.late_s, 0, lambda: self._arrive_late(asked))
+
+    def _arrive_late(self, asked: "_Asked") -> None:
+        self.late -= 1
+        if not self._is_kept_away(asked):
+            self._carry_out(asked, _Fate(True, None))
+
+    def _carry_out(self, asked: "_Asked", fate: "_Fate") -> None:
+        if self._loop.time() - asked.at_s > self._life_s:
+            fate = _Fate(False, Failure(403, "RequestTimeTooSkewed"))
+        self.requests[asked.operation] += 1
+        self.in_flight += 1
+        self.in_flight_most = max(self.in_flight, self.in_flight_most)
+        answer: Fields = {}
+        error = fate.error
+        if fate.is_done:
+            self._shelf.sent_at_s = asked.at_s
+            try:
+                answer = asked.step()
+            except Failure as refusal:
+                error = error or refusal
+            if asked.operation in WRITES:
+                self.on_change()
+        size_bytes = answer["ContentLength"] if "Body" in answer else 0
+        self._later(
+            asked.held_s("late_answer"), size_bytes, lambda: self._leave(asked, error or answer, fate.is_silent)
+        )
+
+    def _leave(self, asked: "_Asked", reply: Fields | Failure, is_silent: bool) -> None:
+        self.in_flight -= 1
+        if is_silent:
+            self._leave_in_silence(asked)
+        elif not self._is_kept_away(asked):
+            asked.settle(reply)
+
+    def _leave_in_silence(self, asked: "_Asked") -> None:
+        if asked.name in self._ways:
+            self._left_in_silence.append(asked)
+
+    def _is_kept_away(self, asked: "_Asked") -> bool:
+        """Does an outage stop the request or its answer here? If it is one that refuses, the sender gets an error."""
+        outage = "silent" if asked.name in self.cut_off else self.faults.outage
+        if outage is None and asked.name in self._ways:
+            way = self._ways[asked.name]
+            outage = way.faults.outage
+            way.done["outage"] += outage is not None
+        if outage is None:
+            return False
+        self.done["outage"] += 1
+        if outage == "refuses":
+            self._later(0.0, 0, lambda: asked.settle(Failure()))
+        else:
+            self._leave_in_silence(asked)
+        return True
+
+    def _slow_s_of_way(self, name: str) -> float:
+        way = self._ways.get(name)
+        if way is None or not way.faults.slow_s:
+            return 0.0
+        way.done["slow"] += 1
+        return way.faults.slow_s + self._draw.uniform(0, way.faults.slow_jitter_s)
+
+    def _draw_fate_of_way(self, asked: "_Asked") -> "_Fate | None":
+        """What a fault on the node's own route does to this request; None if nothing."""
+        way = self._ways.get(asked.name)
+        if way is None:
+            return None
+        faults, operation = way.faults, asked.operation
+        late = faults.late if operation in WRITES else 0.0
+        if not (faults.throttle or faults.lose or faults.cut or late):
+            return None
+        chance, is_half = self._draw.random(), self._draw.random() < 0.5
+        broke = Failure()
+        late_s = self._draw.uniform(FASTEST_LATE, 1.0) * faults.late_s
+        shares: Sequence[tuple[float, str, _Fate]] = (
+            (faults.throttle, "throttle", _Fate(False, Failure(503, "SlowDown"))),
+            (faults.cut, "cut", _Fate(is_half, broke)),
+            (faults.lose, "lose", _Fate(True, broke, is_silent=is_half)),
+            (late, "late", _Fate(True, broke, is_silent=is_half, late_s=late_s)),
+        )
+        for share, name, fate in shares:
+            if chance < share:
+                way.done[name] += 1
+                return fate
+            chance -= share
+        return None
+
+    def _draw_fate(self, operation: str) -> "_Fate":
+        chance, is_half = self._draw.random(), self._draw.random() < 0.5
+        faults = self.faults
+        if faults.refuse:
+            self.done["refuse"] += 1
+            return _Fate(False, Failure(403, "InvalidAccessKeyId"))
+        if faults.only and operation not in faults.only:
+            return _Fate(True, None)
+        throttled = faults.throttle
+        failed = throttled + faults.fail
+        if chance < throttled:
+            self.done["throttle"] += 1
+            return _Fate(False, Failure(503, "SlowDown", faults.retry_after_s))
+        if chance < failed:
+            self.done["fail"] += 1
+            return _Fate(is_half, Failure(500, "InternalError"))
+        if chance < failed + faults.lose:
+            self.done["lose"] += 1
+            return _Fate(True, Failure(), is_silent=is_half)
+        return _Fate(True, None)
+
+    def _later(self, more_s: float, size_bytes: int, step: Callable[[], None]) -> None:
+        """Run `step` after latency and transfer time, in an empty context, so that it survives the node's death."""
+        takes_s = self._draw.uniform(*LATENCY_S) + size_bytes / BYTES_PER_S + more_s
+        self._loop.call_later(takes_s, step, context=contextvars.Context())
+
+
+@dataclass(frozen=True)
+class _Fate:
+    """What happens to a request that has arrived. `error` is returned instead of the answer, unless `is_silent`.
+
+    With `late_s`, the request is carried out after that time. Its sender gets the error at once, or no answer until
+    then.
+    """
+
+    is_done: bool
+    error: Failure | None
+    is_silent: bool = False
+    late_s: float = 0.0
+
+
+class _Asked:
+    """A request, and the future of its sender, which may be gone."""
+
+    def __init__(self, name: str, request: Request, answered: "asyncio.Future[Fields | Failure]", at_s: float) -> None:
+        self.name = name
+        self.operation, self.step, self.key, _ = request
+        self.answered = answered
+        self.at_s = at_s
+        self.glitch = glitch_of_call(at_s)
+
+    def held_s(self, kind: Kind) -> float:
+        """For how long a glitch of this kind holds it back."""
+        return self.glitch.until_s - self.at_s if self.glitch and self.glitch.kind == kind else 0.0
+
+    def settle(self, reply: Fields | Failure) -> None:
+        # a failure is passed as a value: if nobody awaits the future, an exception would be logged as never retrieved
+        if not self.answered.done():
+            self.answered.set_result(reply)

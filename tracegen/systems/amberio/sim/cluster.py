@@ -1,0 +1,489 @@
+"""The simulated backend: implements `tracegen/core/cluster.py` with nodes, network and disks in virtual time."""
+
+import asyncio
+import contextvars
+import dataclasses
+import functools
+import hashlib
+import random
+import signal
+from collections.abc import Callable, Sequence
+from contextlib import closing, nullcontext
+from functools import partial
+from typing import Final, cast
+
+import msgspec
+
+from impl.cluster.secret import Secret
+from impl.config.settings import NodeSettings
+from impl.model import INLINE_BODY_BYTES_MAX
+from impl.storage.engine import Engine
+from impl.storage.engines import ENGINES, Opening, open_engine
+from impl.storage.memory import Budget
+from impl.storage.sqlite.engine import Sqlite
+from tracegen.backends.archive.interface import Existing
+from tracegen.backends.archive.shape import KEY_PREFIX, NO_ARCHIVE, ArchiveShape
+from tracegen.backends.sim.loop import Owner, SimLoop
+from tracegen.backends.sim.network import SimNetwork, Way
+from tracegen.backends.sim.vfs import SimDisk
+from tracegen.core.cluster import Crossing, NodeState
+from tracegen.core.run_paths import RunPlaces
+from tracegen.core.scenario import ClusterShape
+from tracegen.systems.amberio.sim import stripes
+from tracegen.systems.amberio.sim.archive import SimBucket
+from tracegen.systems.amberio.sim.audit import audit, rotten_rows, rows_left, unstored
+from tracegen.systems.amberio.sim.connection import SimConnection
+from tracegen.systems.amberio.sim.corruption import rot, rot_database, rot_log
+from tracegen.systems.amberio.sim.detector_drill import DetectorDrill
+from tracegen.systems.amberio.sim.disks import SimDisks
+from tracegen.systems.amberio.sim.environment import EPOCH_MS
+from tracegen.systems.amberio.sim.glitching import Glitching
+from tracegen.systems.amberio.sim.logs import quiet_logs
+from tracegen.systems.amberio.sim.membership_drill import MembershipDrill
+from tracegen.systems.amberio.sim.node import SimNode
+from tracegen.systems.amberio.sim.old_copies import old_for_certain
+from tracegen.systems.amberio.sim.query_audit import audit_queries
+from tracegen.systems.amberio.sim.quiescence import Rest
+from tracegen.systems.amberio.sim.rules import DRILLS, SimCourier
+from tracegen.systems.amberio.sim.settings import (
+    SECRET,
+    body_settings,
+    cluster_table,
+    draw_archive_limits,
+    draw_limits,
+    settings_of,
+)
+from tracegen.systems.amberio.sim.stripe_events import untraced
+
+FSYNC_S: Final = (0.0003, 0.003)
+WATCH_EVERY_S: Final = 0.04
+LATE_SHARE: Final = 0.1
+LATE_S_MAX: Final = 0.004
+"""How often and how late a node's event loop learns that a thread has finished its work."""
+LATENCY_S: Final = (0.0001, 0.002)
+BYTES_PER_S: Final = 5e6
+TRY_AGAIN_S: Final = 0.01
+PROBE_BYTES: Final = 64
+AUDITED_MAX: Final = 3
+"""The most nodes whose answers to queries are held against their rows in the end."""
+SHORT_GRACE_S: Final = 1.0
+"""With a shorter grace period, parts are collected while they are being written."""
+
+
+class SimWire:
+    """The link from one node to another, which the harness controls: see `face.Wire` and `simulated.Frames`."""
+
+    def __init__(self, network: SimNetwork, source: str, target: str) -> None:
+        self._network = network
+        self._source = source
+        self._target = target
+
+    @property
+    def way(self) -> Way:
+        return self._network.ways[self._source, self._target]
+
+    @property
+    def passed_bytes(self) -> int:
+        return self.way.passed_bytes
+
+    def open(self) -> None:
+        self._network.open(self._source, self._target)
+
+    def cut(self) -> None:
+        self.way.is_cut = True
+        self._network.reset(self._source, self._target)
+
+    def stall(self) -> None:
+        self.way.is_stalled = True
+
+    def delay(self, delay_s: float, jitter_s: float, seed: str) -> None:
+        self.way.delay_s, self.way.jitter_s = delay_s, jitter_s
+
+    def drop_connections(self) -> int:
+        return self._network.reset(self._source, self._target)
+
+    @property
+    def mangled_frames(self) -> int:
+        return self.way.mangled_frames
+
+    @property
+    def vanished_bytes(self) -> int:
+        return self.way.vanished_bytes
+
+    def mangle(self, drop: float, double: float, overtake: float, alter: float) -> None:
+        self.way.drop, self.way.double, self.way.overtake, self.way.alter = drop, double, overtake, alter
+
+    def halve(self) -> int:
+        return self._network.halve(self._source, self._target)
+
+
+class SimCluster:
+    """One cluster for one run: see `face.Cluster` and `nemesis/powers.py`.
+
+    With `trace`, each incarnation writes its trace into `places.traces`.
+    """
+
+    def __init__(
+        self,
+        shape: ClusterShape,
+        places: RunPlaces,
+        loop: SimLoop,
+        seed: str,
+        *,
+        archive: ArchiveShape = NO_ARCHIVE,
+        trace: bool = True,
+    ) -> None:
+        quiet_logs()
+        if shape.drill in DRILLS:
+            archive = dataclasses.replace(archive, rules=archive.rules + DRILLS[shape.drill].archive_rules)
+        self.loop = loop
+        loop.latency = self._work_s
+        loop.lateness = functools.partial(self._lateness_s, random.Random(f"{seed}/late"))
+        self._draw = random.Random(f"{seed}/sim")
+        chance, secret = random.Random(f"{seed}/network"), Secret(SECRET)
+        self.network = SimNetwork(loop, shape.node_ids, chance, LATENCY_S, BYTES_PER_S, secret)
+        self._places = places
+        self._names = shape.node_ids
+        self._has_drill = shape.drill == "failure_detector"
+        self._is_grace_short = 0 < shape.parts_grace_s < SHORT_GRACE_S
+        self._settled_epoch = 0
+        self._problems: list[str] = []
+        self._paths: dict[str, None] = {}
+        self._removed_files: dict[str, list[str]] = {name: [] for name in self._names}
+        limits = draw_limits(random.Random(f"{seed}/limits"), shape)
+        traces = places.traces if trace else None
+        self._settings = settings = settings_of(shape, traces, places.disks, limits, archive)
+        self._bucket: SimBucket | None = None
+        if archive.is_there:
+            chance = random.Random(f"{seed}/archive")
+            self._bucket = SimBucket(loop, chance, self._names, archive.request_life_s)
+        archive_limits = draw_archive_limits(random.Random(f"{seed}/archive-limits"), shape, archive.request_life_s)
+        table = cluster_table(shape)
+        self._table = cluster_table(dataclasses.replace(shape, spares=0))  # as it is in the end
+        if wrong := next((nodes for nodes in table.table if len(set(nodes)) != shape.factor), None):
+            self._problems.append(f"the replication factor is {shape.factor}, and a slot is on {', '.join(wrong)}")
+        self._disks = {node.node_id: self._made(node, seed) for node in settings.nodes}
+        self._databases = {node.node_id: self._databases_of(node) for node in settings.nodes}
+        self._lost_registers: set[str] = set()
+        self._copied_ms: dict[str, int] = {}
+        self._ends_ms: list[tuple[str, int]] = []
+        self._nodes = {
+            name: SimNode(
+                name,
+                settings,
+                table,
+                loop,
+                self.network,
+                self._disks[name],
+                random.Random(f"{seed}/node/{name}"),
+                self._bucket,
+                archive_limits,
+            )
+            for name in self._names
+        }
+        self._drill = DRILLS[shape.drill](self, seed, self._now_ms) if shape.drill in DRILLS else None
+        for node in self._nodes.values():
+            node.on_removed = functools.partial(self._removed, node)
+            if shape.later_code != "same":
+                node.later_bodies = body_settings(shape.later_code, shape.nodes)
+            node.courier = SimCourier(self._drill, f"{seed}/{node.name}") if self._drill else None
+        self.glitching = Glitching(loop, self._nodes)
+        self.operators = MembershipDrill(tuple(self._nodes.values()), shape, seed)
+        self._rest = Rest(tuple(self._nodes.values()), shape, archive)
+        self.pace = random.Random(f"{seed}/pace") if shape.limits == "small" else None
+        """Draws how slowly clients send and take bodies; None if they do so at once."""
+
+    def _made(self, node: NodeSettings, seed: str) -> SimDisk | SimDisks:
+        name = node.node_id
+        if len(node.disks) == 1:
+            return SimDisk(f"{name}-{id(self):x}", random.Random(f"{seed}/disk/{name}"))
+        disks = {
+            disk.path: SimDisk(f"{name}-{number}-{id(self):x}", random.Random(f"{seed}/disk/{name}/{number}"))
+            for number, disk in enumerate(node.disks, start=1)
+        }
+        return SimDisks(disks, random.Random(f"{seed}/bad-disk/{name}"))
+
+    def _databases_of(self, node: NodeSettings) -> list[Callable[[], Engine]]:
+        """What opens the engine of each disk of a node, unless it leaves nothing there."""
+        disk, name = self._disks[node.node_id], self._settings.storage.engine
+        durable = node.disks if ENGINES[name].is_durable else ()
+        return [partial(open_engine, name, each.path, Opening(disk.at(each.path), Budget(0))) for each in durable]
+
+    def numbered_disks(self, node: str) -> dict[int, SimDisk]:
+        """The disks of a node, by the numbers that the node gives them."""
+        settings = next(each for each in self._settings.nodes if each.node_id == node)
+        return {number: self._disks[node].at(disk.path) for number, disk in enumerate(settings.disks, 1)}
+
+    def _now_ms(self) -> int:
+        return EPOCH_MS + int(self.loop.time() * 1000)
+
+    @property
+    def nodes(self) -> tuple[str, ...]:
+        return self._names
+
+    @property
+    def archive(self) -> SimBucket | None:
+        return self._bucket
+
+    def sim_node(self, node: str) -> SimNode:
+        return self._nodes[node]
+
+    def _work_s(self, owner: Owner | None) -> float:
+        """How long a piece of work on a node's disk, or on one of its threads, takes."""
+        work_s = self._draw.uniform(*FSYNC_S)
+        return work_s if owner is None else work_s + self._disks[owner.name].next_delay_s()
+
+    def _lateness_s(self, draw: random.Random, owner: Owner | None) -> float:
+        """How late the result of such work is: by chance, and after slow syncs."""
+        late_s = draw.uniform(0, LATE_S_MAX) if draw.random() < LATE_SHARE else 0.0
+        return late_s if owner is None else late_s + self._disks[owner.name].syncs_took_s()
+
+    def acknowledged(self, target: str, body: bytes, *, is_encrypted: bool) -> None:
+        """A write has been acknowledged to a client: check that its body is stored.
+
+        The digests of an encrypted one are not known here; but that of its plaintext must be on no disk.
+        """
+        if self._settings.log.decides(target.removeprefix("/")):
+            return  # the log has it, and its drill looks there
+        if is_encrypted:
+            if any(disk.is_durable(hashlib.sha256(body).hexdigest()) for disk in self._disks.values()):
+                self._problems.append(f"the write of {target} is said to be encrypted, but a disk has its plaintext")
+        elif len(body) > INLINE_BODY_BYTES_MAX and self._settings.storage.engine != "memory":
+            had_part = self._bucket.had_part if self._bucket is not None else lambda _: False
+            quorum = self.operators.least_write_quorum
+            self._problems += unstored(self._disks, target, body, quorum, had_part, is_grace_short=self._is_grace_short)
+
+    def _removed(self, node: SimNode, file: str) -> None:
+        self._removed_files[node.name].append(file)
+        insides = (inside for each in self._nodes.values() if (inside := each.inside()))
+        node.violations |= dict.fromkeys(stripes.after_deletion(self._disks, insides, node.name, file))
+
+    def asked(self, path: str) -> None:
+        """A client has sent a request for this path."""
+        self._paths[path] = None
+
+    def _keep_watch(self) -> None:
+        for node in self._nodes.values():
+            node.check_marks()
+            node.check_parts(self._paths, self._may_lack_parts)
+            if inside := node.inside():
+                self._problems += self.operators.audit(inside.running.node.membership())
+                node.violations |= dict.fromkeys(f"{node.name} {what}" for what in inside.beyond_bounds())
+                if inside.is_ready_too_soon:
+                    self._problems.append(f"{node.name} says that it is ready, and has not caught up")
+                if inside.is_ready_too_long:
+                    node.violations[f"{node.name} says that it is ready, and is not an active member"] = None
+        if self._settings.bodies.rules:
+            self._watch_removals()
+        self.loop.call_later(WATCH_EVERY_S, self._keep_watch, context=contextvars.Context())
+
+    def _watch_removals(self) -> None:
+        insides = [inside for node in self._nodes.values() if (inside := node.inside())]
+        for membership in (inside.running.node.membership() for inside in insides):
+            if membership.is_settled and membership.epoch > self._settled_epoch:
+                self._settled_epoch = membership.epoch
+                self._problems += stripes.when_settled(self._disks, insides, membership)
+
+    def _may_lack_parts(self, node: str, path: str, generation: int) -> bool:
+        """A node that recovers a register may take over a head that was replaced, and collected, meanwhile."""
+        rows = (row for other in self._nodes.values() if (inside := other.inside()) for row in inside.rows)
+        newer = (row.path == path and row.register and row.register.generation > generation for row in rows)
+        return node in self._lost_registers and any(newer)
+
+    def client_latency_s(self) -> float:
+        return self._draw.uniform(*LATENCY_S)
+
+    async def start(self, existing: Sequence[Existing] = ()) -> None:
+        if self._bucket is not None:
+            self._bucket.hold([*existing, *(self._drill.existing() if self._drill else ())])
+        await asyncio.gather(*(node.start(is_new=True) for node in self._nodes.values()))
+        await asyncio.sleep(0.1)  # until they are connected
+        self._keep_watch()
+        if self._drill is not None:
+            await self._drill.begin()
+
+    async def end_drill(self) -> list[str]:
+        """See `run.Inspected`."""
+        return await self._drill.end() if self._drill is not None else []
+
+    async def unrepaired(self) -> list[str]:
+        """See `run.Inspected`. From now on, clients are prompt."""
+        self.pace = None
+        return await self._rest.repaired()
+
+    async def stop(self) -> list[str]:
+        self._problems += await self._rest.reached()
+        for name in self._draw.sample(self._names, min(AUDITED_MAX, len(self._names))):
+            self._problems += await audit_queries(self._nodes[name], self._draw)
+        insides = {name: inside for name, node in self._nodes.items() if (inside := node.inside())}
+        if self._settings.trace.enabled:
+            self.flush_traces()
+            self._problems += untraced(self._places.traces, insides, self._removed_files, self._lost_registers)
+        views = {name: inside.running.liveness for name, inside in insides.items()}
+        if self._has_drill and len(views) == len(self._nodes):
+            self._problems += await DetectorDrill(self, views).run()
+        for node in self._nodes.values():
+            if node.owner is not None and node.owner.is_paused:
+                self.resume(node.name)
+            if node.is_serving:
+                await node.terminate()
+        archived: dict[str, bytes] = {}
+        if self._bucket is not None:
+            held = self._bucket.objects().items()
+            archived = {key.removeprefix(KEY_PREFIX): content for key, (_, content) in held}
+            lines = [msgspec.json.encode(change) + b"\n" for change in self._bucket.changes()]
+            self._places.archive_changes.write_bytes(b"".join(lines))
+        problems = [f"an exception nobody caught: {error}" for error in self.loop.errors]
+        problems += [*self._problems, *(line for node in self._nodes.values() for line in node.violations)]
+        table, evicts = self._table, self._settings.archive.evict_above_bytes > 0
+        problems += audit(self._disks, self._databases, table.table, table.write_quorum, archived, evicts=evicts)
+        problems += rotten_rows(self._databases)
+        if self.operators.shape.tombstone_grace_s:
+            problems += rows_left(self._databases, self._places.traces)
+        return problems
+
+    def close(self) -> None:
+        """Release everything. The loop must have stopped."""
+        for node in self._nodes.values():
+            node.bury_for_good()
+        for disk in self._disks.values():
+            disk.close()
+
+    def connection(self, node: str) -> SimConnection:
+        return SimConnection(self, node)
+
+    async def start_node(self, node: str) -> None:
+        one = self._nodes[node]
+        await (one.start() if self.operators.shape.changes == "none" else self.operators.start_node(one))
+
+    async def kill(self, node: str) -> int:
+        self._ends_ms.append((node, self._now_ms()))
+        self._nodes[node].kill(power_cut=False)
+        return -signal.SIGKILL
+
+    async def lose_disk(self, node: str) -> int:
+        assert self._nodes[node].owner is None, f"{node} has its disk in use"
+        self._lost_registers.add(node)
+        return self._disks[node].empty()
+
+    async def copy_disk(self, node: str) -> None:
+        self._copied_ms[node] = self._now_ms()
+        for disk in self.numbered_disks(node).values():
+            disk.copy()
+
+    async def restore_disk(self, node: str) -> int:
+        """Restores only disks whose copy is old enough: the server does not promise to notice others."""
+        assert self._nodes[node].owner is None, f"{node} has its disk in use"
+        self._lost_registers.add(node)
+        ends_ms = [end_ms for other, end_ms in self._ends_ms if other != node]
+        old = old_for_certain(self._places.traces, node, self._copied_ms[node], self._now_ms(), ends_ms)
+        disks = self.numbered_disks(node)
+        return sum(disks[number].put_back() for number in sorted(old))
+
+    async def rot_rows(self, node: str, seed: str, table: str) -> int:
+        assert self._nodes[node].owner is None, f"{node} has its disk in use"
+        self._lost_registers.add(node)
+        if table == "log":
+            return sum(rot_log(disk, seed) for disk in self.numbered_disks(node).values())
+        return sum(rot(opening(), self._disks[node], seed, table) for opening in self._databases[node])
+
+    def rot_paths(self, node: str, *paths: str) -> None:
+        """Let these rows rot on a node with one SQLite database, also while it runs."""
+        self._lost_registers.add(node)
+        inside = self._nodes[node].inside()
+        with nullcontext(inside.uncached_engine()) if inside else closing(self._databases[node][0]()) as engine:
+            rot_database(cast(Sqlite, engine).connection, node, paths)
+
+    async def spoil_part(self, node: str) -> bool:
+        return self._disks[node].spoil()
+
+    async def cut_power(self, node: str) -> int:
+        self._ends_ms.append((node, self._now_ms()))
+        return self._nodes[node].kill(power_cut=True)
+
+    def disk(self, node: str) -> SimDisk | SimDisks:
+        return self._disks[node]
+
+    def frames(self, source: str, target: str) -> SimWire:
+        return SimWire(self.network, source, target)
+
+    def set_skew_ms(self, node: str, skew_ms: float) -> None:
+        self._nodes[node].clock.skew_ms = int(skew_ms)
+
+    async def stamped_skew_ms(self, node: str) -> float | None:
+        return self._nodes[node].clock.last_skew_ms
+
+    async def settle(self, node: str) -> None:
+        await self._nodes[node].settle()
+
+    async def terminate(self, node: str) -> int:
+        self._ends_ms.append((node, self._now_ms()))
+        return await self._nodes[node].terminate()
+
+    def pause(self, node: str) -> None:
+        self.loop.pause(self._owner(node))
+
+    def resume(self, node: str) -> None:
+        self.loop.resume(self._owner(node))
+
+    def state(self, node: str) -> NodeState:
+        owner = self._nodes[node].owner
+        if owner is None:
+            return "gone"
+        return "paused" if owner.is_paused else "running"
+
+    def wire(self, source: str, target: str) -> SimWire:
+        return SimWire(self.network, source, target)
+
+    async def try_link(self, source: str, target: str, patience_s: float) -> Crossing:
+        """Check whether a request gets an answer over a connection that the source opens."""
+        began_s = self.loop.time()
+        there = self.network.ways[source, target]
+        try:
+            async with asyncio.timeout(patience_s):
+                is_answered = await self._cross(source, target) and await self._cross(target, source, there)
+        except TimeoutError:
+            return Crossing("stalled", patience_s * 1000)
+        return Crossing("answered" if is_answered else "broken", (self.loop.time() - began_s) * 1000)
+
+    async def _cross(self, source: str, target: str, dialled: Way | None = None) -> bool:
+        """Send a probe over a link, or its answer over `dialled`'s connection. Returns False if that breaks."""
+        way = self.network.ways[source, target]
+        await asyncio.sleep(self.network.latency_s(way))
+        deaf = self._nodes[target]
+        while way.is_stalled or deaf.is_dark or self.state(target) == "paused":  # noqa: ASYNC110 # many things end this
+            await asyncio.sleep(TRY_AGAIN_S)
+        if (dialled or way).is_cut or self.state(target) == "gone":
+            return False
+        way.passed_bytes += PROBE_BYTES
+        return True
+
+    async def is_link_reset(self, source: str, target: str, patience_s: float) -> bool:
+        if self.network.ways[source, target].is_cut:
+            return True
+        try:
+            async with asyncio.timeout(patience_s):
+                await self.network.probe(source, target)
+        except TimeoutError:
+            return False
+        return True
+
+    def flush_traces(self) -> None:
+        """Write the nodes' buffered trace events to their files."""
+        for disk in self._disks.values():
+            disk.flush_trace()
+
+    def under_way(self) -> list[str]:
+        """The requests that nodes are working on, whether or not a client still waits."""
+        return [request for node in self._nodes.values() for request in node.under_way()]
+
+    def unexpected_deaths(self) -> list[str]:
+        return [line for node in self._nodes.values() for line in node.failed]
+
+    def versions(self) -> dict[str, str]:
+        return {"backend": "sim"}
+
+    def _owner(self, node: str) -> Owner:
+        owner = self._nodes[node].owner
+        assert owner is not None, f"{node} is gone"
+        return owner

@@ -1,0 +1,194 @@
+"""The disks of a simulated node that has several: one `SimDisk` per data directory, selected by path.
+
+For the node it implements the Disk interface of `impl/environment.py`. A fault of the whole machine affects all disks. Faults
+of "the disk" (room, errors, slowness) affect one of them, the same one throughout a run, and the node must go on with
+the others.
+"""
+
+import random
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import BinaryIO
+
+from tracegen.backends.sim.vfs import SimDisk
+
+
+class SimDisks:
+    """Takes the place of the `SimDisk` of a node with one disk."""
+
+    vfs: str | None = None
+    log_pages_max: int | None = None
+
+    def __init__(self, disks: Mapping[Path, SimDisk], draw: random.Random) -> None:
+        self._disks = dict(disks)
+        self._all = tuple(disks.values())
+        self._below = tuple((f"{directory}/", disk) for directory, disk in disks.items())
+        self._bad = draw.choice(self._all)
+        self._mortal = draw.choice(((self._bad,), (self._bad,), self._all))
+
+    def at(self, directory: Path) -> SimDisk:
+        """The disk of a data directory."""
+        return self._disks[directory]
+
+    def close(self) -> None:
+        for disk in self._all:
+            disk.close()
+
+    # -- faults of all disks
+
+    def cut_power(self) -> int:
+        """The machine loses power. Returns the number of unsynced writes that are lost."""
+        return sum(disk.cut_power() for disk in self._all)
+
+    def empty(self) -> int:
+        """Replace the bad disk by an empty one, or in a third of the runs all. Returns the number of files lost."""
+        return sum(disk.empty() for disk in self._mortal)
+
+    @property
+    def is_replaced(self) -> bool:
+        """Has any of them been replaced, and its files lost?"""
+        return any(disk.is_replaced for disk in self._all)
+
+    def let_go(self) -> None:
+        """The process that had files open has ended."""
+        for disk in self._all:
+            disk.let_go()
+
+    def break_off_after(self, writes: int) -> None:
+        """The process is being killed while it writes to one of the disks."""
+        for disk in self._all:
+            disk.break_off_after(writes)
+
+    def files(self, within: str = "") -> Iterator[tuple[str, bytes]]:
+        """See `SimDisk`."""
+        return (file for disk in self._all for file in disk.files(within))
+
+    def is_durable(self, digest: str) -> bool:
+        """Would a file of this name survive a power cut, with its content as written?"""
+        return any(disk.is_durable(digest) for disk in self._all)
+
+    def has_part(self, digest: str) -> bool:
+        return any(disk.has_part(digest) for disk in self._all)
+
+    def rot(self) -> str | None:
+        """Flip a bit in the newest part of one disk. Returns its digest, or None if there is no part."""
+        return next(filter(None, (disk.rot() for disk in self._all)), None)
+
+    def spoil(self) -> bool:
+        """Make the newest readable part of one disk unreadable, until it is written again. False if there is none."""
+        return any(disk.spoil() for disk in self._all)
+
+    @property
+    def unreadable(self) -> set[str]:
+        """The digests of the parts that cannot be read."""
+        return set[str]().union(*(disk.unreadable for disk in self._all))
+
+    def is_rotten(self, digest: str) -> bool:
+        """Does the content of this part no longer match its name?"""
+        return any(disk.is_rotten(digest) for disk in self._all)
+
+    @property
+    def rotted(self) -> set[str]:
+        """The parts in which the harness flipped a bit."""
+        return set[str]().union(*(disk.rotted for disk in self._all))
+
+    @property
+    def removed(self) -> set[str]:
+        """The parts that the node has removed on purpose."""
+        return set[str]().union(*(disk.removed for disk in self._all))
+
+    # -- faults of one disk
+
+    def leave_room(self, room_bytes: int | None) -> None:
+        self._bad.leave_room(room_bytes)
+
+    def refused(self) -> int:
+        return self._bad.refused()
+
+    @property
+    def is_failing(self) -> bool:
+        return self._bad.is_failing
+
+    @is_failing.setter
+    def is_failing(self, is_failing: bool) -> None:
+        self._bad.is_failing = is_failing
+
+    @property
+    def delay_s(self) -> float:
+        return self._bad.delay_s
+
+    @delay_s.setter
+    def delay_s(self, delay_s: float) -> None:
+        self._bad.delay_s = delay_s
+
+    @property
+    def jitter_s(self) -> float:
+        return self._bad.jitter_s
+
+    @jitter_s.setter
+    def jitter_s(self, jitter_s: float) -> None:
+        self._bad.jitter_s = jitter_s
+
+    @property
+    def delays_only_syncs(self) -> bool:
+        return self._bad.delays_only_syncs
+
+    @delays_only_syncs.setter
+    def delays_only_syncs(self, delays_only_syncs: bool) -> None:
+        self._bad.delays_only_syncs = delays_only_syncs
+
+    @property
+    def refusals(self) -> int:
+        return self._bad.refusals
+
+    @property
+    def slowed(self) -> int:
+        return self._bad.slowed
+
+    def next_delay_s(self) -> float:
+        """The extra time that the next operation takes. Its disk is not known here."""
+        return self._bad.next_delay_s()
+
+    def syncs_took_s(self) -> float:
+        """See `SimDisk`."""
+        return self._bad.syncs_took_s()
+
+    # -- the node's operations
+
+    def write_durably(self, file: Path, chunks: Sequence[bytes]) -> None:
+        self._of(file).write_durably(file, chunks)
+
+    def keep_names(self, directory: Path) -> None:
+        self._of(directory).keep_names(directory)
+
+    def read(self, file: Path, span: range | None = None) -> bytes:
+        return self._of(file).read(file, span)
+
+    def size_bytes(self, file: Path) -> int | None:
+        return self._of(file).size_bytes(file)
+
+    def move(self, file: Path, to: Path) -> None:
+        assert self._of(file) is self._of(to), "a file is not moved from disk to disk"
+        self._of(file).move(file, to)
+
+    def names(self, directory: Path) -> list[str]:
+        return self._of(directory).names(directory)
+
+    def names_below(self, directory: Path) -> list[str]:
+        return self._of(directory).names_below(directory)
+
+    def remove_if_empty(self, directory: Path) -> bool:
+        return self._of(directory).remove_if_empty(directory)
+
+    def remove(self, file: Path) -> None:
+        self._of(file).remove(file)
+
+    def open_to_append(self, file: Path) -> BinaryIO:
+        return self._all[0].open_to_append(file)
+
+    def flush_trace(self) -> None:
+        self._all[0].flush_trace()
+
+    def _of(self, file: Path) -> SimDisk:
+        name = str(file)
+        return next(disk for start, disk in self._below if name.startswith(start))

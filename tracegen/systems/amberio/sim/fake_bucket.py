@@ -1,0 +1,163 @@
+"""The objects of the simulated archive, and S3's operations on them, without faults or latency."""
+
+import hashlib
+from bisect import bisect_left, bisect_right, insort
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+
+from impl.archive.bucket import Condition, Label
+from impl.archive.interface import Archived, Listed, Page
+from impl.model import PART_BYTES
+from tracegen.backends.archive.interface import Change
+from tracegen.systems.amberio.archive.metadata import GENERATION, SHIP
+from tracegen.systems.amberio.sim.environment import EPOCH_MS
+
+
+@dataclass
+class Failure(Exception):
+    """An error as S3 answers it. Without a status, the connection was refused or broke."""
+
+    status: int | None = None
+    code: str = ""
+    retry_after_s: float | None = None
+
+
+class _Upload:
+    def __init__(self, key: str, label: Label) -> None:
+        self.key = key
+        self.label = label
+        self.parts: dict[int, tuple[str, bytes]] = {}  # etag, bytes
+
+
+class Shelf:
+    """The content of the bucket. Each method is an S3 request, carried out at one instant, and may raise Failure."""
+
+    def __init__(self, now_s: Callable[[], float]) -> None:
+        self.changes: list[Change] = []
+        self.digests: set[str] = set()
+        self.objects: dict[str, tuple[Archived, bytes]] = {}
+        self.uploads: dict[str, _Upload] = {}
+        self._keys: list[str] = []
+        self._uploads_made = 0
+        self._now_s = now_s
+        self.sent_at_s = 0.0
+        """When the current request was sent."""
+
+    def put_object(self, key: str, body: bytes, label: Label, condition: Condition) -> str:
+        return self._store(key, body, hashlib.md5(body, usedforsecurity=False).hexdigest(), label, condition)
+
+    def get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[Archived, bytes]:
+        about, content = self._of(key)
+        if if_match is not None:
+            self._check(key, Condition(if_match))
+        if start >= len(content):
+            raise Failure(416, "InvalidRange")
+        return about, content[start:stop]
+
+    def head_object(self, key: str) -> Archived:
+        return self._of(key)[0]
+
+    def delete_object(self, key: str, if_match: str | None) -> None:
+        self._check_write(key, Condition(if_match), None)
+        if self.objects.pop(key, None) is not None:
+            self._keys.remove(key)
+            self._log_change(key, None, Condition(if_match), None)
+
+    def list_objects(self, prefix: str, after: str | None, limit: int) -> Page:
+        # code points sort as their UTF-8 bytes do
+        begin = bisect_left(self._keys, prefix) if after is None or after < prefix else bisect_right(self._keys, after)
+        keys = [key for key in self._keys[begin : begin + limit + 1] if key.startswith(prefix)]
+        found = (self.objects[key][0] for key in keys[:limit])
+        listed = tuple(Listed(about.key, about.size_bytes, about.etag, about.modified_at_ms) for about in found)
+        return Page(listed, keys[limit - 1] if len(keys) > limit else None)
+
+    def create_upload(self, key: str, label: Label) -> str:
+        self._uploads_made += 1
+        self.uploads[f"upload-{self._uploads_made}"] = _Upload(key, label)
+        return f"upload-{self._uploads_made}"
+
+    def upload_part(self, upload: str, number: int, body: bytes) -> str:
+        etag = hashlib.md5(body, usedforsecurity=False).hexdigest()
+        self._upload(upload).parts[number] = (etag, body)
+        return etag
+
+    def complete_upload(self, upload: str, parts: Sequence[tuple[int, str]], condition: Condition) -> str:
+        """`parts` has the number and the etag of each."""
+        begun = self._upload(upload)
+        bodies = []
+        for number, named in parts:
+            etag, body = begun.parts.get(number, ("", b""))
+            if etag != named:
+                raise Failure(400, "InvalidPart")
+            bodies.append(body)
+        etags = hashlib.md5("".join(etag for _, etag in parts).encode(), usedforsecurity=False).hexdigest()
+        etag = self._store(begun.key, b"".join(bodies), f"{etags}-{len(parts)}", begun.label, condition)
+        del self.uploads[upload]
+        return etag
+
+    def abort_upload(self, upload: str) -> None:
+        self._upload(upload)
+        del self.uploads[upload]
+
+    def _store(self, key: str, content: bytes, etag: str, label: Label, condition: Condition) -> str:
+        self._check_write(key, condition, label)
+        if key not in self.objects:
+            insort(self._keys, key)
+        now_ms = EPOCH_MS + int(self._now_s() * 1000)
+        metadata, headers = dict(label.metadata), dict(label.headers)
+        about = Archived(key, len(content), etag, now_ms, label.content_type, metadata, None, headers)
+        self.objects[key] = (about, content)
+        self._log_change(key, etag, condition, label)
+        self.digests.update(sha256_of(content[at : at + PART_BYTES]) for at in range(0, len(content), PART_BYTES))
+        return etag
+
+    def _check_write(self, key: str, condition: Condition, label: Label | None) -> None:
+        try:
+            self._check(key, condition)
+        except Failure:
+            self._log_change(key, None, condition, label, is_refused=True)
+            raise
+
+    def _log_change(
+        self, key: str, etag: str | None, condition: Condition, label: Label | None, is_refused: bool = False
+    ) -> None:
+        """Log that a write arrived; one without a label is a deletion."""
+        metadata = {} if label is None else label.metadata
+        self.changes.append(
+            Change(
+                self._now_s(),
+                key,
+                generation_of(metadata),
+                etag,
+                condition="etag_is" if condition.if_match else "absent" if condition.if_absent else "none",
+                condition_etag=condition.if_match,
+                ship=metadata.get(SHIP, ""),
+                is_delete=label is None,
+                is_refused=is_refused,
+                sent_at_s=self.sent_at_s,
+            )
+        )
+
+    def _of(self, key: str) -> tuple[Archived, bytes]:
+        if key not in self.objects:
+            raise Failure(404, "NoSuchKey")
+        return self.objects[key]
+
+    def _upload(self, upload: str) -> _Upload:
+        if upload not in self.uploads:
+            raise Failure(404, "NoSuchUpload")
+        return self.uploads[upload]
+
+    def _check(self, key: str, condition: Condition) -> None:
+        is_another = condition.if_match is not None and self._of(key)[0].etag != condition.if_match
+        if is_another or (condition.if_absent and key in self.objects):
+            raise Failure(412, "PreconditionFailed")
+
+
+def sha256_of(content: bytes) -> str:
+    return hashlib.sha256(content).hexdigest()
+
+
+def generation_of(metadata: Mapping[str, str]) -> int | None:
+    text = metadata.get(GENERATION, "")
+    return int(text) if text.isdigit() else None

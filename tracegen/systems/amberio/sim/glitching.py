@@ -1,0 +1,106 @@
+"""Aims faults at places in the server's code instead of at moments in time.
+
+A fault at a random moment nearly always hits what nodes do most: a write, a read, or nothing. The third message of a
+list, or the last check before a part is deleted, is hit once in thousands of runs. So each *wait point*, a place at
+which a task begins to wait together with its callers, is hit about equally often, however seldom it is reached.
+FoundationDB's BUGGIFY has the same purpose; here the server's source needs no marks.
+"""
+
+import asyncio
+import random
+import sys
+from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
+from contextlib import contextmanager
+from functools import partial
+from itertools import islice
+from traceback import walk_stack
+from typing import Final
+
+from tracegen.backends.sim.glitch import GLITCH, Glitch, Kind
+from tracegen.backends.sim.loop import SimLoop
+from tracegen.systems.amberio.sim.node import SimNode
+
+FRAMES: Final = 4
+"""How many of the innermost calls tell wait points apart."""
+KINDS: Final[tuple[Kind, ...]] = (*2 * ("late_call", "late_answer", "failed_call"), "lost_answer")
+SHORTEST: Final = 0.02
+"""Durations are log-uniform, from this share of the longest."""
+CHANCE_MAX: Final = 0.5
+"""Or a task would never get past the first of several rare wait points."""
+
+
+class WaitPoints:
+    """Draws wait points, each about once in `period_s` if it is reached that often."""
+
+    def __init__(self, loop: SimLoop, draw: random.Random, period_s: float) -> None:
+        self._loop = loop
+        self._draw = draw
+        self._period_s = period_s
+        self._began_s = loop.time()
+        self._reached_s: dict[Hashable, float] = {}
+
+    def is_drawn(self) -> bool:
+        """Is it the turn of the point at which the running task begins to wait?"""
+        frames = (frame for frame, _ in walk_stack(sys._getframe()) if frame.f_globals["__name__"].startswith("impl."))
+        point = tuple(
+            (frame.f_globals["__name__"], frame.f_code.co_qualname, frame.f_lineno) for frame in islice(frames, FRAMES)
+        )
+        before_s = self._reached_s.get(point, self._began_s)
+        self._reached_s[point] = now_s = self._loop.time()
+        return self._draw.random() < min(CHANCE_MAX, (now_s - before_s) / self._period_s)
+
+
+class Glitching:
+    """See `nemesis/powers.py`."""
+
+    def __init__(self, loop: SimLoop, nodes: Mapping[str, SimNode]) -> None:
+        self._loop = loop
+        self._nodes = nodes
+
+    async def run(self, nodes: Collection[str], period_s: float, longest_s: float, end_s: float, seed: str) -> int:
+        draw, glitches = random.Random(seed), list[Glitch]()
+
+        def begin(node: str) -> None:
+            until_s = min(end_s, self._loop.time() + longest_s * SHORTEST ** draw.random())
+            others = [other for other in self._nodes if other != node]
+            peers = draw.choice((others, draw.sample(others, len(others) // 2)))
+            glitches.append(Glitch(draw.choice(KINDS), until_s, peers, partial(_full, self._nodes[node])))
+            GLITCH.set(glitches[-1])
+
+        with self._at(WaitPoints(self._loop, draw, period_s), nodes, begin):
+            await asyncio.sleep(end_s - self._loop.time())
+        return sum(glitch.calls > 0 for glitch in glitches)
+
+    async def wait_point(self, nodes: Collection[str], period_s: float, seed: str) -> None:
+        reached = asyncio.Event()
+        with self._at(WaitPoints(self._loop, random.Random(seed), period_s), nodes, lambda _: reached.set()):
+            await reached.wait()
+
+    @contextmanager
+    def _at(self, points: WaitPoints, nodes: Collection[str], strike: Callable[[str], None]) -> Iterator[None]:
+        def on_wait(node: str) -> None:
+            if node in nodes and points.is_drawn():
+                strike(node)
+
+        self._loop.on_wait.append(on_wait)
+        try:
+            yield
+        finally:
+            self._loop.on_wait.remove(on_wait)
+
+
+@contextmanager
+def _full(node: SimNode) -> Iterator[None]:
+    """Not while it starts: it may refuse to on a full disk, and nobody would start it again.
+
+    Nor a disk that another fault is filling, whose probe would count these refusals as its own effect.
+    """
+    own = (node.disk.at(each.path) for each in node.settings.node(node.name).disks)
+    disks = [disk for disk in own if node.is_serving and disk.room_bytes is None]
+    for disk in disks:
+        disk.leave_room(0)
+    try:
+        yield
+    finally:
+        for disk in disks:
+            disk.leave_room(None)

@@ -1,0 +1,509 @@
+"""One simulated node: runs the server's own code in process, on a disk that outlives it."""
+
+import asyncio
+import contextvars
+import math
+import random
+import re
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
+from contextlib import asynccontextmanager
+from typing import Any, Final, Literal, TypeVar
+
+import msgspec
+import structlog
+
+from impl.access.auth import Verifier
+from impl.access.credentials import KeyRing
+from impl.access.iam.directory import Directory
+from impl.access.settings import MonitoringSettings
+from impl.api.archive import ArchiveApi
+from impl.api.guard import Guard
+from impl.api.http.exchange import Answer, Operation, Request, answer_to
+from impl.api.http.routes import HotRoutes, Route
+from impl.api.iam.api import IamApi
+from impl.api.native import NativeApi
+from impl.api.s3.api import S3Api
+from impl.archive.bucket import Bucket
+from impl.archive.interface import Archive
+from impl.archive.remote import RemoteArchive
+from impl.archive.retries import Limits as ArchiveLimits
+from impl.archive.settings import ArchiveSettings
+from impl.cluster.registry.embedded import Cluster as ClusterTable
+from impl.config.settings import Settings
+from impl.errors import AmberioError
+from impl.keys.cluster_keys import ClusterKeys
+from impl.keys.master import configured
+from impl.node.startup.bootstrap import Uninitialised
+from impl.node.startup.opening import Doors, OpenLogTier
+from impl.node.startup.running import Running
+from impl.node.startup.start import start_node
+from impl.request_scope import DocumentBudget
+from impl.server.lakehouse import Lakehouse
+from impl.services.catalog.files import Objects
+from impl.services.encryption.service import Encryption
+from impl.services.jobs.delivery import Courier
+from impl.storage.uses import Part
+from tracegen.backends.sim.loop import OWNER, Owner, SimLoop
+from tracegen.backends.sim.network import SimNetwork
+from tracegen.backends.sim.vfs import SimDisk
+from tracegen.core.errors import HarnessError, StruckAgain
+from tracegen.systems.amberio.sim.archive import SimBucket
+from tracegen.systems.amberio.sim.audit import digests_in
+from tracegen.systems.amberio.sim.disks import SimDisks
+from tracegen.systems.amberio.sim.environment import Dialler, SimClock, SimLock, SimRandom
+from tracegen.systems.amberio.sim.inside import Inside, part_in
+from tracegen.systems.amberio.sim.settings import KEYS
+from tracegen.systems.amberio.sim.space import SimSpace
+from tracegen.systems.amberio.sim.transfer import AT_ONCE, Transfer
+
+MOMENT_S: Final = 1e-6
+DRAIN_S: Final = 4.0
+"""How long a node may take to finish its requests when asked to stop, as with the process backend."""
+HALF_DONE_WRITES_MAX: Final = 8
+"""A kill during work on the disk lets fewer writes than this complete."""
+ACCEPT_S: Final = 0.3
+"""For how long after it has deleted a part a node is watched for a head that was being written, and names it."""
+ENDLESS: Final = ("BackgroundTask._keep_looking", "Channel.keep", "Peers._watch")
+"""The tasks that run as long as their node does."""
+
+Result = TypeVar("Result")
+CUT: Final = "cut"
+LATE: Final = "late"
+Answered = tuple[Answer, bytes] | Literal["cut", "late"]
+"""An answer with its whole body, or why there is none: the connection was cut, or the client has timed out."""
+
+
+def settle(asked: "asyncio.Future[Answered]", answered: Answered) -> None:
+    """Give a client the outcome of its request, unless it has one already."""
+    if not asked.done():
+        asked.set_result(answered)
+
+
+class _Incarnation:
+    """The state of a node that a kill ends. `ended` is done then, so that the harness does not wait for a dead node."""
+
+    def __init__(self, name: str, loop: SimLoop) -> None:
+        self.owner = loop.new_owner(name)
+        self.context = contextvars.copy_context()
+        self.context.run(OWNER.set, self.owner)
+        self.ended: asyncio.Future[None] = loop.create_future()
+        self.running: Running | None = None
+        self.api: NativeApi | None = None
+        self.routes: Callable[[Request], Operation | None]
+        self.all_routes: tuple[Route, ...] = ()
+        self.is_draining = False
+        self.errors_until_s = 0.0
+        self.marks: Mapping[str, int] = {}
+        self.serving: dict[int, asyncio.Task[None]] = {}
+        self.asked: dict[int, asyncio.Future[Answered]] = {}
+
+
+class SimNode:
+    """A node of a simulated cluster. `disk` and `clock` outlive its incarnations.
+
+    `failed` has one line for each time that it stopped by itself, `violations` one for each invariant that it broke.
+    `is_dark`: its power was cut, so connections to it get no answer.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        settings: Settings,
+        table: ClusterTable,
+        loop: SimLoop,
+        network: SimNetwork,
+        disk: SimDisk | SimDisks,
+        draw: random.Random,
+        bucket: SimBucket | None = None,
+        archive_limits: ArchiveLimits | None = None,
+    ) -> None:
+        self.name = name
+        self.disk = disk
+        self.clock = SimClock(loop)
+        self.failed: list[str] = []
+        self.violations: dict[str, None] = {}
+        self.is_dark = False
+        self.courier: Courier | None = None
+        """With one, the node runs the jobs that carry out the rules of buckets."""
+        self.log_tier: OpenLogTier | None = None
+        """Opens its log tier, if its settings have one."""
+        self.directory: Callable[[str, bool], Bucket] | None = None
+        """With one, its archive is that instead of the simulated S3. It gets the node's name and `was_there`."""
+        self.is_guarded = False
+        """Do native writes look up their bucket, as on a real node? Faults then fail many before they take a step."""
+        self.later_bodies = settings.bodies
+        """The section `bodies` from its second start on."""
+        self.on_removed: Callable[[str], None] = lambda file: None
+        self.settings = settings
+        self._table = table
+        self._lock = SimLock(loop)
+        self._loop = loop
+        self._network = network
+        self._bucket = bucket
+        self._archive_limits = archive_limits or ArchiveLimits()
+        self._draw = draw
+        self._random = SimRandom(draw)
+        self._now: _Incarnation | None = None
+        self._request_ids = 0
+        self._removed_s = -math.inf
+        self._spaces = {each.path: SimSpace(disk.at(each.path)) for each in settings.node(name).disks}
+        for directory in self._spaces:
+            disk.at(directory).on_remove = self._removed
+        # dead incarnations are kept as they are: collecting one would run its code
+        self._buried: list[_Incarnation] = []
+
+    @property
+    def owner(self) -> Owner | None:
+        return self._now.owner if self._now is not None else None
+
+    @property
+    def is_serving(self) -> bool:
+        """Does it accept requests?"""
+        now = self._now
+        return now is not None and now.running is not None and not now.is_draining
+
+    @property
+    def has_restarted(self) -> bool:
+        """Has an incarnation ended?"""
+        return bool(self._buried)
+
+    # -- start and stop
+
+    def start(self, is_new: bool = False) -> Coroutine[Any, Any, None]:
+        """Begin an incarnation now; awaiting the result waits until it serves. Raises HarnessError if it does not.
+
+        With `is_new`, its disk is known to be new. Otherwise a node with an empty disk serves requests only after it
+        has recovered from the others.
+        """
+        assert self._now is None, f"{self.name} runs already, and a simulated disk has no lock"
+        self.is_dark = False
+        if self.has_restarted:
+            self.settings = msgspec.structs.replace(self.settings, bodies=self.later_bodies)
+        self._now = _Incarnation(self.name, self._loop)
+        return self._until_serving(self._now, is_new)
+
+    async def _until_serving(self, now: _Incarnation, is_new: bool) -> None:
+        try:
+            running = await self._unless_ended(now, self._start(is_new))
+        except AmberioError as error:
+            self._end(now)
+            kind = StruckAgain if self._is_struck(now) else HarnessError  # that fault starts it when it ends
+            raise kind(f"{self.name} does not start: {error}") from error
+        if running is None:
+            raise StruckAgain(f"{self.name} was killed while it started")
+        now.running = running
+        now.marks = Inside(running).marks_on_disk
+        self.check_marks()
+        keys = ClusterKeys(running.node, configured(self.settings.encryption, self.settings.auth.cluster_secret))
+        encryption = Encryption(running.node, keys, self._random)
+        now.api = NativeApi(running.node, encryption)
+        directory = Directory(running.node, KeyRing(KEYS), keys, self.clock, self._random)
+        verifier = Verifier(directory.ring, None, simple_keys=True, directory=directory)
+        s3 = S3Api(
+            running.node,
+            self.settings.s3,
+            verifier,
+            self.clock,
+            iam=IamApi(running.node, verifier).handle,
+            encryption=encryption,
+        )
+        of_archive = ArchiveApi(running.node, running.tiering).routes() if running.tiering is not None else ()
+        guard = Guard(running.node, verifier, self.clock, self.settings.native, MonitoringSettings(), s3.bucket_guard)
+        native = guard.guarded(now.api.routes()) if self.is_guarded else now.api.routes()
+        now.all_routes = (*native, *of_archive, *s3.routes())
+        objects = Objects(now.api.writers, encryption, s3.bucket_guard, s3.buckets.quotas, self._random)
+        documents = DocumentBudget(self.settings.limits.documents_bytes_max, self.settings.limits.documents_wait_s)
+        lakehouse = Lakehouse(objects, verifier, self.settings, _InlineWorkers(), documents)
+        now.all_routes += lakehouse.routes
+        now.routes = HotRoutes(now.all_routes)
+        self._network.listen(self.name, running.rpc, now.context)
+        now.context.run(running.serve_buckets, s3.adopt_bucket, s3.end_uploads)
+        if self.courier is not None:
+            now.context.run(running.run, s3.jobs(self.courier))
+        self._loop.create_task(self._watch(now, running), context=now.context.copy())
+
+    def kill(self, *, power_cut: bool) -> int:
+        """Kill the incarnation at this instant. With `power_cut`, unsynced writes are lost too.
+
+        Returns the number of writes lost.
+        """
+        now = self._now
+        if now is None:
+            return 0
+        # a kill during a thread's work leaves all, some or none of its writes done, and no result
+        for work in list(now.owner.working):
+            fate = self._draw.random()
+            if fate < 0.3:
+                self.disk.break_off_after(self._draw.randrange(HALF_DONE_WRITES_MAX))
+            if fate < 0.6:
+                now.context.run(work)
+        unsynced = self.disk.cut_power() if power_cut else 0
+        self.is_dark = power_cut
+        self._network.bury(self.name, is_silent=power_cut)
+        self._end(now)
+        return unsynced
+
+    async def terminate(self) -> int:
+        """Drain and stop, as after SIGTERM; a node that has not started yet just stops. Returns the exit code."""
+        now = self._now
+        assert now is not None, f"{self.name} does not run"
+        if now.running is not None:
+            await self._unless_ended(now, self._stop(now, now.running))
+        if self._now is now:
+            self._network.bury(self.name, is_silent=False)
+            self._end(now)
+        return 0
+
+    async def settle(self) -> None:
+        """If a disk has failed, wait until the node has stopped, or stop it if it goes on with its other disks."""
+        if (now := self._now) is not None and now.owner.last_result_s > self._loop.time():
+            now.errors_until_s = now.owner.last_result_s + MOMENT_S  # it may not know yet
+            await asyncio.wait((now.ended,), timeout=now.errors_until_s - self._loop.time())
+        if now is None or now is not self._now or now.running is None:
+            return
+        if now.running.failed.is_set():
+            await now.ended
+        elif "failed" in now.running.node.disks().values() and not now.is_draining:
+            await self.terminate()
+
+    def bury_for_good(self) -> None:
+        """The run is over: release what the dead incarnations held, without running their code."""
+        if self._now is not None:
+            self.kill(power_cut=False)
+        for incarnation in self._buried:
+            incarnation.owner.forget()
+            if incarnation.running is not None:
+                incarnation.running.abandon()
+        self._buried.clear()
+
+    def command(self, prepare: Callable[[Settings, ClusterTable, str, Doors], None]) -> str:
+        """Do what `start --init` or `start --restored` does. Returns the refusal, or ""."""
+        try:
+            prepare(self.settings, self._table, self.name, self._doors(is_new=False))
+        except AmberioError as error:
+            return str(error)
+        return ""
+
+    async def _start(self, is_new: bool) -> Running:
+        log = structlog.get_logger("amberio")
+        return await start_node(self.settings, self._table, self.name, log, self._doors(is_new))
+
+    def _doors(self, is_new: bool) -> Doors:
+        return Doors(
+            clock=self.clock,
+            random=self._random,
+            disk=self.disk,
+            network=Dialler(self._network, self.name),
+            lock=lambda _: self._lock,
+            archive=self._open_archive,
+            log_tier=self.log_tier,
+            disk_at=self.disk.at,
+            space_at=self._spaces.__getitem__,
+            receive=self._receive,
+            is_new=is_new,
+        )
+
+    @asynccontextmanager
+    async def _receive(self, uninitialised: Uninitialised) -> AsyncIterator[None]:
+        """Within this context, other nodes can reach one that is still uninitialised."""
+        self._network.listen(self.name, uninitialised.rpc, contextvars.copy_context())
+        try:
+            yield
+        finally:
+            self._network.unlisten(self.name)
+
+    async def _open_archive(self, settings: ArchiveSettings, was_there: bool) -> Archive:
+        assert self._bucket is not None, f"{self.name} asks for an archive that the scenario does not have"
+        if not was_there and (self.disk.is_replaced or self.settings.node(self.name).is_added):
+            self.violations[f"{self.name} came later, and would take an unmounted directory for a new archive"] = None
+        bucket = self.directory(self.name, was_there) if self.directory else self._bucket.access(self.name)
+        return RemoteArchive(bucket, self._archive_limits, self.clock, self._random)
+
+    async def _stop(self, now: _Incarnation, running: Running) -> None:
+        """Does what `impl/server/main.py` does on SIGTERM, in the node's own context."""
+        assert now.api is not None
+        now.api.draining = now.is_draining = running.liveness.draining = True
+        self._network.unlisten(self.name)
+        if now.serving:
+            await asyncio.wait(now.serving.values(), timeout=DRAIN_S)
+        await running.close()
+        if self._lock.released_s != self._loop.time():
+            self.violations[f"{self.name} has not kept its directories locked until it had closed them"] = None
+        for task in now.owner.unfinished():
+            if _function_of(task).endswith((*ENDLESS, ".close")) and not task.cancelling():
+                self.violations[f"{self.name} has closed its disks, and goes on in {_function_of(task)}"] = None
+
+    async def _watch(self, now: _Incarnation, running: Running) -> None:
+        """Stop the node once its disk has failed, as the server does."""
+        await running.failed.wait()
+        is_meant = self._is_struck(now)
+        try:
+            await self._stop(now, running)
+        except Exception as error:
+            # like the real server, it ends with a stack trace and sends nothing more
+            log = f"{error!r}"
+        else:
+            log = "and drained"
+        if not is_meant:
+            self.failed.append(f"{self.name} stopped itself as its disk failed ({log})")
+        self._loop.call_soon(self._after_failure, now, context=contextvars.Context())
+
+    def _is_struck(self, now: _Incarnation) -> bool:
+        """Does a fault explain an error of its disk? One may arrive after the disk was repaired."""
+        return self.disk.is_failing or self._loop.time() < now.errors_until_s
+
+    def _after_failure(self, now: _Incarnation) -> None:
+        if self._now is now:
+            self._network.bury(self.name, is_silent=False)
+            self._end(now)
+
+    def _end(self, now: _Incarnation) -> None:
+        self._loop.kill(now.owner)
+        self.disk.let_go()
+        if now.running is not None:
+            now.running.abandon()
+        self._buried.append(now)
+        self._now = None
+        for asked in now.asked.values():
+            settle(asked, CUT)
+        if not now.ended.done():
+            now.ended.set_result(None)
+
+    async def _unless_ended(self, now: _Incarnation, work: Coroutine[Any, Any, Result]) -> Result | None:
+        """Run a coroutine in an incarnation's context, and wait for its result; None if the incarnation ends first."""
+        task = self._loop.create_task(work, context=now.context.copy())
+        await asyncio.wait((task, now.ended), return_when=asyncio.FIRST_COMPLETED)
+        return task.result() if task.done() else None
+
+    # -- for clients
+
+    def ask(
+        self,
+        method: str,
+        target: str,
+        headers: Sequence[tuple[str, str]],
+        body: bytes | None,
+        transfer: Transfer = AT_ONCE,
+    ) -> "asyncio.Future[Answered]":
+        """Start a request on this node, in a context of its own. The future is done with its answer, or without."""
+        now = self._now
+        assert now is not None and now.running is not None
+        self._request_ids += 1
+        asked = now.asked[self._request_ids] = self._loop.create_future()
+        request = _request(f"{self.name}-{self._request_ids}", method, target, headers)
+        if body is not None:
+            request.body = now.context.run(transfer.send, body)
+        serving = self._serve(now, now.running, self._request_ids, request, transfer)
+        now.serving[self._request_ids] = self._loop.create_task(serving, context=now.context.copy())
+        return asked
+
+    async def run(self, work: Coroutine[Any, Any, Result]) -> Result | None:
+        """Run a coroutine as part of the present incarnation; None if that ends first."""
+        assert self._now is not None, f"{self.name} does not run"
+        return await self._unless_ended(self._now, work)
+
+    def under_way(self) -> list[str]:
+        """The requests that this node is still working on, whether or not a client still waits."""
+        now = self._now
+        return [] if now is None else [f"{self.name}: request {number}" for number in now.serving]
+
+    def inside(self) -> Inside | None:
+        """A look inside the node; None unless it is running."""
+        now = self._now
+        return None if now is None or now.running is None or now.is_draining else Inside(now.running)
+
+    def parts(self) -> dict[Part, bytes]:
+        """The parts on its disks."""
+        return {part: content for name, content in self.disk.files("/parts/") if (part := part_in(name))}
+
+    def unfinished(self) -> list[str]:
+        """Its tasks that should end, and have not."""
+        tasks = self.owner.unfinished() if self.owner is not None else []
+        named = ((_function_of(task), task.get_name()) for task in tasks)
+        return [
+            f"{function} (task {number})" for function, number in named if function not in (*ENDLESS, "SimNode._watch")
+        ]
+
+    @property
+    def reserves_short(self) -> bool:
+        """Is less space reserved on a disk than once was?"""
+        return any(space.is_short for space in self._spaces.values())
+
+    def check_marks(self) -> None:
+        """At any time, the marks that it knows have not fallen."""
+        inside = self.inside()
+        if inside is None or self._now is None:
+            return
+        before, self._now.marks = self._now.marks, inside.marks
+        for disk, mark in before.items():
+            if self._now.marks.get(disk, 0) < mark:
+                self.violations[f"{self.name} has lowered the mark that it knew of disk {disk}"] = None
+
+    def check_parts(self, paths: Iterable[str], is_excused: Callable[[str, str, int], bool]) -> None:
+        """At any time, it has the parts of its heads of these paths. `is_excused` gets node, path and generation."""
+        if self._loop.time() >= self._removed_s + ACCEPT_S or (inside := self.inside()) is None:
+            return
+        for path in paths:
+            register = inside.cached(path)
+            if register is None or register.archived or register.head is None:
+                continue
+            for digest in sorted(digests_in(register.head)):
+                if not self.disk.has_part(digest) and not is_excused(self.name, path, register.generation):
+                    gone = f"{self.name} has accepted a head of {path}, and its part {digest[:12]} was gone"
+                    self.violations[gone] = None
+
+    def _removed(self, file: str) -> None:
+        """The node has deleted a file. If that was a part, only bodies that are in the archive may have needed it."""
+        self._removed_s = self._loop.time()
+        self.on_removed(file)
+        inside, part = self.inside(), part_in(file)
+        if inside is None or part is None:
+            return
+        for use in inside.uses(part[0]).get(part, ()):
+            if not use.is_archived or not self.settings.archive.evict_above_bytes:
+                self.violations[f"{self.name} has deleted the part {part[1][:12]}, which {use.path} needs"] = None
+
+    async def _serve(
+        self, now: _Incarnation, running: Running, number: int, request: Request, transfer: Transfer
+    ) -> None:
+        asked = now.asked[number]
+        request.received_ms = self.clock.now_ms()
+        answer = await answer_to(request, self._operation(now, request))
+        running.flush()  # events must be written before the answer that depends on them
+        content = answer.body
+        try:
+            if not isinstance(content, bytes):
+                content = await transfer.take(content)
+        except AmberioError:
+            settle(asked, CUT)  # the answer's head has been sent, so an error can no longer be reported
+        else:
+            settle(asked, (answer, content))
+        finally:
+            del now.serving[number], now.asked[number]
+
+    def _operation(self, now: _Incarnation, request: Request) -> Operation:
+        found = now.routes(request)
+        if found is None:
+            for route in now.all_routes:
+                if re.fullmatch(route.pattern, request.path) and request.method in route.operations:
+                    return route.operations[request.method]
+            raise AssertionError(f"no route for {request.method} {request.path}")
+        return found
+
+
+class _InlineWorkers:
+    """Runs jobs on the node's own loop. That is enough for commits, whose jobs call their host only by awaiting it."""
+
+    async def run(self, job: Callable[[Any], Awaitable[Any]], host: object, *, is_long: bool = False) -> Any:
+        await asyncio.to_thread(lambda: None)  # a job takes time
+        return await job(host)
+
+
+def _function_of(task: "asyncio.Task[Any]") -> str:
+    return getattr(task.get_coro(), "__qualname__", "")
+
+
+def _request(request_id: str, method: str, target: str, headers: Sequence[tuple[str, str]]) -> Request:
+    path, _, query = target.partition("?")
+    named = {name.lower().encode(): value.encode("latin-1") for name, value in headers}
+    return Request(method, path, query, named, request_id)

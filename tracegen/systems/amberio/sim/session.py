@@ -1,0 +1,81 @@
+"""Runs one simulation from start to end: creates loop, disks and cluster, carries out the run, and cleans up.
+
+The same scenario, seed and mutants give the same traces and history, byte for byte. It blocks, and needs a thread
+without a running event loop.
+"""
+
+import gc
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from tracegen.backends.sim.loop import SimLoop, Stuck, no_collection
+from tracegen.core.errors import HarnessError
+from tracegen.core.history import RunClock
+from tracegen.core.run_paths import RunPlaces
+from tracegen.core.scenario import Scenario
+from tracegen.mutants.process import call_with, mutants_here
+from tracegen.runner.report import RunReport
+from tracegen.runner.run import carry_out
+from tracegen.systems.amberio.sim.cluster import SimCluster
+from tracegen.systems.amberio.sim.environment import EPOCH_MS
+from tracegen.systems.amberio.sim.small_limits import limits_of
+
+NAME: Final = "sim"
+PATIENCE_S: Final = 300.0
+"""The virtual seconds that a run may take beyond its load; a task that still waits then will wait for ever."""
+
+
+def simulate(
+    scenario: Scenario,
+    seed: int,
+    places: RunPlaces,
+    *,
+    mutants: Sequence[str] = (),
+    notify: Callable[[str], None] = lambda _: None,
+    must_live: bool = True,
+) -> RunReport:
+    """Carry out the run and write its directory. Raises HarnessError if that fails.
+
+    Uncaught exceptions in a node's code are among the report's problems. `must_live`: once all faults are healed, check
+    that pending requests are answered and new writes succeed in time. Runs with mutants use a separate process that
+    applies them.
+    """
+    if tuple(mutants) != mutants_here():
+        report: RunReport = call_with(mutants, _simulate_there, scenario, seed, places, tuple(mutants), must_live)
+        return report
+    loop = SimLoop(scenario.duration_s + PATIENCE_S)
+    cluster = SimCluster(scenario.cluster, places, loop, str(seed), archive=scenario.archive)
+
+    async def carry() -> RunReport:
+        clock = RunClock(loop.time, EPOCH_MS)
+        return await carry_out(
+            scenario,
+            seed,
+            cluster,
+            places,
+            backend=NAME,
+            mutants=mutants,
+            notify=notify,
+            clock=clock,
+            inspected=cluster if must_live else None,
+            operators=cluster.operators,
+            flush_traces=cluster.flush_traces,
+        )
+
+    with no_collection(), limits_of(scenario, seed):
+        try:
+            return loop.run_until_complete(carry())
+        except Stuck as error:
+            raise HarnessError("\n".join([f"{scenario.name}, seed {seed}: {error}", *loop.errors])) from error
+        finally:
+            cluster.close()
+            loop.let_go()
+
+
+def _simulate_there(
+    scenario: Scenario, seed: int, places: RunPlaces, mutants: tuple[str, ...], must_live: bool
+) -> RunReport:
+    try:
+        return simulate(scenario, seed, places, mutants=mutants, must_live=must_live)
+    finally:
+        gc.collect()

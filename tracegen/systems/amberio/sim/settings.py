@@ -1,0 +1,183 @@
+"""The settings that a simulated cluster gets, from its scenario and, where they vary from run to run, by chance."""
+
+import dataclasses
+import functools
+import random
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from impl.access.credentials import Credential, Credentials, Identity
+from impl.access.settings import NativeSettings
+from impl.archive.retries import Limits as ArchiveLimits
+from impl.archive.settings import ArchiveSettings, ScanSettings, read_archive
+from impl.bodies.settings import BodySettings, read_bodies
+from impl.cluster.registry.embedded import Cluster as ClusterTable
+from impl.cluster.registry.embedded import Wanted
+from impl.config.rules import RuleSettings
+from impl.config.section import Faults, Section
+from impl.config.settings import (
+    Address,
+    AuthSettings,
+    DiskSettings,
+    HealingSettings,
+    Limits,
+    LoggingSettings,
+    NodeSettings,
+    Replication,
+    S3Settings,
+    Settings,
+    StorageSettings,
+    TraceSettings,
+)
+from impl.errors import ConfigError
+from impl.logtier.settings import LogSettings
+from impl.protocol.placement import Site, place
+from tracegen.backends.archive.shape import IMPORT_PAGE, ArchiveShape
+from tracegen.core.errors import HarnessError
+from tracegen.core.scenario import ClusterShape
+from tracegen.systems.amberio import codes
+from tracegen.systems.amberio.drills.roles import GUEST_KEY
+from tracegen.systems.amberio.node_config import KEY
+from tracegen.systems.amberio.sim import rules
+from tracegen.systems.amberio.sim.environment import CLUSTER_ID
+from tracegen.systems.amberio.sim.small_limits import PIECE_BYTES, SMALL_SHARE
+from tracegen.systems.amberio.targets.log_tier.drill import SETTINGS as LOG_SETTINGS
+
+SLOTS: Final = 64
+SECRET: Final = "simulated-secret"
+KEYS: Final = Credentials(
+    Credential(Identity(key["access_key_id"], key["access_key_id"]), key["secret"]) for key in (KEY, GUEST_KEY)
+)
+REPAIR_BYTES_PER_S: Final = 256 * 1024
+"""Slow enough that faults strike during repairs."""
+SCRUB_BYTES_PER_S: Final = 16 * 1024**2
+SCRUB_ROW_BYTES_PER_S: Final = 64 * 1024
+"""Fast enough for several passes in a run, and slow enough that these cost little."""
+
+
+def settings_of(
+    shape: ClusterShape,
+    traces: Path | None,
+    disks: Path,
+    limits: Limits,
+    archive: ArchiveShape,
+) -> Settings:
+    """The settings that all nodes share. Without `traces`, they write none."""
+    nodes = tuple(
+        NodeSettings(
+            name,
+            Address(name, 1),
+            Address(name, 1),
+            shape.rack_of(name),
+            _disks_of(disks / name, shape.disks_per_node),
+            is_added=name not in shape.founders,
+        )
+        for name in shape.node_ids
+    )
+    return Settings(
+        nodes=nodes,
+        replication=Replication(shape.factor, shape.min_write_replicas, shape.slots or SLOTS),
+        auth=AuthSettings(SECRET),
+        limits=limits,
+        storage=StorageSettings(shape.engine),
+        healing=_healing(shape),
+        bodies=body_settings(shape.code, shape.nodes),
+        trace=TraceSettings(traces is not None, traces),
+        logging=LoggingSettings(),
+        routes={},
+        s3=S3Settings(anonymous=True, part_bytes_min=1, rules=rules.SETTINGS.get(shape.drill, RuleSettings())),
+        native=NativeSettings(anonymous=True),
+        archive=_archive_settings(archive),
+        init_scan=ScanSettings(archive.holds > 0, IMPORT_PAGE),
+        log=LOG_SETTINGS if shape.drill == "logged_buckets" else LogSettings(),
+    )
+
+
+@functools.cache
+def cluster_table(shape: ClusterShape) -> ClusterTable:
+    """The cluster's configuration, which is the same for all runs of one shape."""
+    sites = tuple(Site(name, shape.rack_of(name)) for name in shape.founders)
+    wanted = Wanted("sim", sites, shape.factor, shape.min_write_replicas, shape.slots or SLOTS)
+    return ClusterTable(CLUSTER_ID, wanted, place(sites, shape.factor, shape.slots or SLOTS))
+
+
+def draw_limits(draw: random.Random, shape: ClusterShape) -> Limits:
+    """A small or large register cache, and request time-outs shorter or much longer than the clients'."""
+    limits = Limits(cache_bytes=draw.choice((0, 8_192, 1024 * 1024)), request_s=draw.choice((0.4, 1.0, 5.0)))
+    if shape.limits == "small" and draw.random() < SMALL_SHARE:
+        return msgspec.structs.replace(limits, uploads_bytes_max=3 * PIECE_BYTES, downloads_bytes_max=5 * PIECE_BYTES)
+    return limits
+
+
+def draw_archive_limits(draw: random.Random, shape: ClusterShape, request_life_s: float) -> ArchiveLimits:
+    """Small or large parts, and short or long time-outs. Retries come soon, as runs are short.
+
+    Where requests live as long as in production, nodes also wait as long for an answer.
+    """
+    usual = ArchiveLimits()
+    part_bytes, attempt_s = draw.choice((64 * 1024, 8 * 1024 * 1024)), draw.choice((0.5, 2.0))
+    limits = ArchiveLimits(
+        part_bytes=part_bytes,
+        attempt_s=usual.attempt_s if request_life_s >= usual.attempt_s else attempt_s,
+        backoff_max_s=1.0,
+        pause_s=0.2,
+        pause_max_s=2.0,
+    )
+    if shape.limits == "small" and draw.random() < SMALL_SHARE:
+        return dataclasses.replace(limits, in_flight_max=3, waiting_max=8, failures_max=2, retry_budget=5)
+    return limits
+
+
+def _archive_settings(shape: ArchiveShape) -> ArchiveSettings:
+    """The nodes' archive settings, parsed as from a file. Raises HarnessError for what the server would refuse."""
+    if not shape.is_there:
+        return ArchiveSettings()
+    place = {"s3": {"s3": {"bucket": "simulated"}}, "directory": {"directory": {"path": "simulated"}}}[shape.kind]
+    faults = Faults("the scenario")
+    section = Section("archive", shape.node_config(place), faults)
+    settings = read_archive(section)
+    section.refuse_unknown()
+    try:
+        faults.raise_any()
+    except ConfigError as error:
+        raise HarnessError(str(error)) from error
+    return settings
+
+
+def body_settings(code: str, nodes: int) -> BodySettings:
+    """The section `bodies`, parsed as from a file. Raises HarnessError for what the server would refuse."""
+    faults = Faults("the scenario")
+    tree = {**codes.node_config(code), "repair_bytes_per_s": REPAIR_BYTES_PER_S}
+    settings = read_bodies(Section("bodies", tree, faults), nodes)
+    try:
+        faults.raise_any()
+    except ConfigError as error:
+        raise HarnessError(str(error)) from error
+    return settings
+
+
+def _healing(shape: ClusterShape) -> HealingSettings:
+    grace_s, looks_every_s = shape.tombstones
+    healing = HealingSettings(
+        shape.heal_every_s > 0,
+        shape.heal_every_s or 1.0,
+        tombstone_grace_s=grace_s,
+        tombstones_every_s=looks_every_s,
+    )
+    if not shape.parts_grace_s:
+        return healing
+    return msgspec.structs.replace(
+        healing,
+        parts_every_s=shape.parts_every_s,
+        parts_grace_s=shape.parts_grace_s,
+        scrub_bytes_per_s=SCRUB_BYTES_PER_S,
+        scrub_row_bytes_per_s=SCRUB_ROW_BYTES_PER_S,
+    )
+
+
+def _disks_of(directory: Path, count: int) -> tuple[DiskSettings, ...]:
+    if count == 1:
+        return (DiskSettings(directory),)
+    return tuple(DiskSettings(directory / str(number)) for number in range(1, count + 1))

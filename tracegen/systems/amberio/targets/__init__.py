@@ -1,0 +1,1 @@
+"""What `tracegen sim` can simulate of Amberio."""

@@ -1,0 +1,299 @@
+"""Crashes the log tier's pager, engine and file log after every call that changes their files.
+
+Each state that `states.py` finds must open without complaint, and hold what one step of the workload left, but no older
+one than was promised. Workloads are also killed and go on, and some recoveries are crashed in their turn.
+"""
+
+import random
+from collections.abc import Callable, Iterator
+from itertools import chain, groupby, product
+from operator import attrgetter
+from typing import Final, NamedTuple, Protocol
+
+import msgspec
+
+from impl.logtier.log.file import Contents
+from impl.logtier.log.interface import BLIND, Proposal
+from impl.storage.log.engine import Engine, Row, erase
+from impl.storage.log.files import Corrupt, Files
+from impl.storage.log.pager import Image, Layout, Pager, Record
+from tracegen.systems.amberio.targets.crash.memory_files import MemoryFiles
+from tracegen.systems.amberio.targets.crash.states import crashes
+
+STEPS: Final = 14
+RECOVERIES_CRASHED: Final = 0.01
+"""The share of recoveries that are crashed, too."""
+PAGES: Final = 5
+KEYS: Final = ("a", "ab", "c" * 40)
+VALUE_BYTES: Final = (0, 90, 960, 1500)
+FLIPS: Final = 60
+HEADERS_BYTES: Final = 32
+_LAYOUT: Final = Layout(page_bytes=1024, file_pages=2, pool_bytes=3072, segment_bytes=3000)
+FAILURES: Final = (Corrupt, AssertionError, OSError, ValueError)
+
+Recover = Callable[[Files], object]
+
+
+class Witnessed(Files, Protocol):
+    """Files that a workload tells which of its steps is durable."""
+
+    def answer(self, count: int) -> None: ...
+
+
+class Subject(NamedTuple):
+    """What is crashed. `work` returns what `recover` may find after each of its steps.
+
+    After bit rot, a recovery is refused, or finds an earlier state. The only copy may have lost just its last step,
+    which looks as if a crash had torn it.
+    """
+
+    name: str
+    work: Callable[[Witnessed, random.Random], list[object]]
+    recover: Recover
+    is_only_copy: bool = False
+
+
+def try_crashes(seed: int) -> tuple[int, list[str]]:
+    """How many distinct states were recovered, and what was wrong with the first that failed."""
+    chance, count = random.Random(f"{seed}/crashes"), 0
+    for name, workload, recover, is_only_copy in SUBJECTS:
+        files = MemoryFiles()
+        try:
+            expected = workload(files, chance)
+        except FAILURES as error:
+            return count, [f"the {name} fails without a power cut: {error!r}"]
+        after_rot = [state for state, _ in groupby(expected)][-2:] if is_only_copy else expected
+        for fault in chain(_faults(files, recover, expected, chance), _rot(files, recover, after_rot, chance)):
+            count += 1
+            if fault:
+                return count, [f"the {name} {fault}"]
+    return count, []
+
+
+def _faults(
+    files: MemoryFiles, recover: Recover, expected: list[object], chance: random.Random | None
+) -> Iterator[str]:
+    """For each distinct state, what is wrong with it, or ""."""
+    seen = set()
+    for crash in crashes(files.operations):
+        if (key := hash((crash.image.contents(), crash.answers))) in seen:
+            continue
+        seen.add(key)
+        left, where = MemoryFiles.of(crash.image), f"after operation {crash.after}, with {crash.left}"
+        try:
+            found = recover(left)
+        except FAILURES as error:
+            yield f"does not recover {where}: {error!r}"
+            continue
+        yield "" if found in expected[crash.answers :] else f"has lost or mixed up commits {where}"
+        if chance is not None and chance.random() < RECOVERIES_CRASHED:
+            for fault in _faults(left, recover, expected[crash.answers :], None):
+                yield fault and f"{fault}, in the recovery {where}"
+
+
+def _rot(files: MemoryFiles, recover: Recover, expected: list[object], chance: random.Random) -> Iterator[str]:
+    """For each damage, what is wrong with the recovery, or an empty text."""
+    for left in _damaged({name: files.read(name, 0, files.size_bytes(name)) for name in files.names()}, chance):
+        try:
+            yield "" if recover(left) in expected else "has lost or changed commits after bit rot, and does not say so"
+        except Corrupt:
+            yield ""
+        except FAILURES as error:
+            yield f"fails after bit rot with {error!r}"
+
+
+def _damaged(whole: dict[str, bytes], chance: random.Random) -> Iterator[MemoryFiles]:
+    """Flipped bits anywhere; then in the first headers of each file, which chance seldom hits; then zeroed pages."""
+    for _ in range(FLIPS):
+        (left := MemoryFiles(whole)).rot(chance)
+        yield left
+    for name, content in whole.items():
+        for at in range(0, min(len(content), HEADERS_BYTES), 2):
+            yield MemoryFiles(whole | {name: content[:at] + bytes([content[at] ^ 1]) + content[at + 1 :]})
+        for at in range(0, len(content), _LAYOUT.page_bytes) if name.startswith("pages-") else ():
+            (left := MemoryFiles(whole)).write(name, at, bytes(_LAYOUT.page_bytes))
+            yield left
+
+
+def _pager_works(files: Witnessed, chance: random.Random) -> list[object]:
+    """Two transactions at a time overwrite their halves of the pages, across checkpoints, evictions and kills."""
+    pager = Pager(files, _LAYOUT)
+    for page in range(PAGES):
+        pager.allocate(page)
+    pager.checkpoint()
+    half = pager.pool.content_bytes // 2
+    committed = {(page, side): bytes(half) for page in range(PAGES) for side in (0, 1)}
+    expected: list[object] = [None, dict(committed)]
+    files.answer(1)
+    open_ones: dict[int, tuple[int, dict[tuple[int, int], bytes]]] = {}
+    for _ in range(2 * STEPS):
+        side, what = chance.randrange(2), chance.choices(("write", "commit", "checkpoint", "kill"), (10, 3, 2, 1))[0]
+        if what == "write":
+            transaction, written = open_ones.setdefault(side, (pager.begin(), {}))
+            page = chance.randrange(PAGES)
+            written[page, side] = chance.randbytes(half)
+            pager.write(transaction, page, side * half, written[page, side])
+        elif what == "commit" and side in open_ones:
+            transaction, written = open_ones.pop(side)
+            committed |= written
+            expected.append(dict(committed))
+            pager.commit(transaction)
+        elif what == "checkpoint":
+            pager.checkpoint()
+            files.answer(len(expected) - 1)
+        elif what == "kill":
+            pager, open_ones = Pager(files, _LAYOUT), {}
+        for lsn in pager.pool.dirty.values():
+            first = msgspec.msgpack.decode(pager.wal.read(lsn), type=Record)
+            assert isinstance(first, Image), "a dirty page may be torn, so its redo begins with its image"
+    return expected
+
+
+def _pager_holds(files: Files) -> object:
+    pager = Pager(files, _LAYOUT)
+    half = pager.pool.content_bytes // 2
+    try:
+        return {(page, side): pager.read(page, side * half, half) for page in range(PAGES) for side in (0, 1)}
+    except Corrupt:
+        return None  # right only until all pages are allocated
+
+
+class _Heap:
+    """What an engine must hold: `rows` are all that were applied, and `kept` the versions in its heap, in order."""
+
+    def __init__(self) -> None:
+        self.rows: list[Row] = []
+        self.kept: list[Row] = []
+        self.purged = 0
+
+    def purge(self, archived: int) -> None:
+        stayed = []
+        while self.kept and self.kept[0].seq <= archived:
+            row = self.kept.pop(0)
+            self.purged = max(self.purged, row.seq)
+            stayed += [row] if _stays(row.key) and all(other.key != row.key for other in self.kept) else []
+        self.kept += stayed
+
+    @property
+    def held(self) -> object:
+        newest = {row.key: row for row in self.kept}
+        return self.purged, self.rows[self.purged :], sorted(newest.values(), key=attrgetter("key"))
+
+
+def _stays(key: str) -> bool:
+    return key == KEYS[0]
+
+
+def _engine_works(files: Witnessed, chance: random.Random, steps: int = STEPS) -> list[object]:
+    """Applies, purges and takes back entries that span pages; in some runs each commit is synced."""
+    layout = Layout(1024, 2, 3072, 3000, syncs_commits=chance.random() < 0.5)
+    engine, heap = Engine(files, layout), _Heap()
+    expected = [heap.held]
+    for _ in range(steps):
+        what = chance.choices(("apply", "purge", "keep", "checkpoint", "kill"), (6, 3, 2, 1, 1))[0]
+        if what == "apply":
+            seqs = range(len(heap.rows) + 1, len(heap.rows) + chance.randint(2, 4))
+            new = [Row(chance.choice(KEYS), seq, seq, chance.randbytes(chance.choice(VALUE_BYTES))) for seq in seqs]
+            heap.rows, heap.kept = heap.rows + new, heap.kept + new
+            engine.apply(heap.rows)
+        elif what == "purge":
+            heap.purge(archived := chance.choice((len(heap.rows), chance.randint(heap.purged, len(heap.rows)))))
+            engine.purge(archived, 0, _stays)
+        elif what == "keep":
+            _keep(engine, heap, chance)
+        elif what == "checkpoint":
+            engine.pager.checkpoint()
+        else:
+            engine = Engine(files, layout)
+        expected.append(heap.held)
+        _check_engine(engine, files, heap)
+        if layout.syncs_commits or what == "checkpoint":
+            files.answer(len(expected) - 1)
+    return expected
+
+
+def _keep(engine: Engine, heap: _Heap, chance: random.Random) -> None:
+    """Offer it the newest purged version of each key; sometimes as looked up before the last purge."""
+    offered, is_stale = list({row.key: row for row in heap.rows[: heap.purged]}.values()), chance.random() < 0.3
+    taken = [row for row in offered if not is_stale and all(other.key != row.key for other in heap.kept)]
+    heap.kept += taken
+    assert engine.keep(offered, heap.purged - is_stale) == taken, "it takes back what it lacks, unless that is stale"
+
+
+def _check_engine(engine: Engine, files: Files, heap: _Heap) -> None:
+    assert _held_by(engine) == heap.held, "it holds what was applied and not purged"
+    for key, at in product(KEYS, range(heap.purged, len(heap.rows) + 1)):
+        newest = next((row for row in reversed(heap.kept) if row.key == key and row.seq <= at), None)
+        assert engine.read(key, at) == newest, "a read finds the newest version up to its sequence number"
+        assert list(engine.scan(key, "", at))[:1] == [newest] or newest is None, "a scan finds its prefix itself"
+        assert all(row.key > key for row in engine.scan("", key, at)), "a scan begins after its key"
+    size_bytes = sum(len(row.value) for row in heap.rows[heap.purged :])
+    assert size_bytes <= engine.bytes_above(0) <= engine.state.size_bytes, "it counts the bytes of its entries"
+    assert engine.pager.pool.size_bytes <= _LAYOUT.pool_bytes, "its pool keeps to its budget"
+    file_bytes = engine.pager.pool.content_bytes * _LAYOUT.file_pages
+    page_files = sum(name.startswith("pages-") for name in files.names())
+    assert page_files <= engine.state.size_bytes // file_bytes + 3, "the files of purged pages are deleted"
+
+
+def _held_by(engine: Engine) -> object:
+    purged, applied = engine.state.purged, engine.state.applied
+    return purged, list(engine.entries(purged, applied)), list(engine.scan("", "", applied))
+
+
+def _engine_holds(files: Files) -> object:
+    return _held_by(Engine(files, _LAYOUT))
+
+
+def _erasure_works(files: Witnessed, chance: random.Random) -> list[object]:
+    """An engine that is being erased is what it was, or is found corrupt; afterwards it is empty for good."""
+    expected = _engine_works(files, chance, STEPS // 3)
+    engine = Engine(files, _LAYOUT)
+    for _ in range(3):
+        engine.pager.checkpoint()
+    assert engine.pager.wal.segments == 1, "checkpoints delete the WAL that is not needed"
+    files.answer(len(expected) - 1)
+    erase(files)
+    files.answer(len(expected) + 1)
+    return [*expected, None, _Heap().held]
+
+
+def _erasure_leaves(files: Files) -> object:
+    try:
+        return _engine_holds(files)
+    except Corrupt:
+        return None
+
+
+def _log_works(files: Witnessed, chance: random.Random) -> list[object]:
+    """Every call is durable when it returns."""
+    log, entries, lwm, trimmed, term = Contents(files, 2000), list[tuple[int, bytes]](), 0, 0, 0
+    expected: list[object] = [(0, 0, 0, [])]
+    for step in range(1, STEPS):
+        what = chance.choices(("append", "release", "trim", "elect"), (4, 2, 2, 1))[0]
+        if what == "append":
+            new = [(step, chance.randbytes(chance.choice((10, 1200)))) for _ in range(chance.randint(1, 2))]
+            log.append([Proposal(token, 0, BLIND, payload) for token, payload in new], 10**9)
+            entries += new
+        elif what == "release":
+            log.release(lwm := chance.randint(lwm, len(entries)))
+        elif what == "trim":
+            log.trim(trimmed := chance.randint(trimmed, lwm))
+        else:
+            term += 1
+            log.next_term()
+        expected.append((lwm, trimmed, term, entries[trimmed:]))
+        files.answer(step)
+    return expected
+
+
+def _log_holds(files: Files) -> object:
+    log = Contents(files, 2000)
+    return log.marks.lwm, log.marks.trimmed, log.marks.term, log.fetch(log.marks.trimmed, 10**9).entries
+
+
+SUBJECTS: Final = (
+    Subject("pager", _pager_works, _pager_holds),
+    Subject("engine", _engine_works, _engine_holds),
+    Subject("erased engine", _erasure_works, _erasure_leaves),
+    Subject("file log", _log_works, _log_holds, is_only_copy=True),
+)

@@ -1,0 +1,107 @@
+"""Traces the log tier's pager through power cuts, for TLC to replay by spec/logtiering/recovery.toml.
+
+As in the spec, a page holds the number of the transaction that wrote it. The pager emits no events: they are read off
+its calls to its WAL and its pool.
+"""
+
+import random
+from dataclasses import dataclass, field
+from typing import Final
+
+import msgspec
+
+from impl.storage.log.pager import Compensation, End, Layout, Pager, Record, Update
+from tracegen.systems.amberio.targets.crash.memory_files import MemoryFiles
+
+PAGES: Final = (1, 2, 3)
+STEPS: Final = 60
+_LAYOUT: Final = Layout(page_bytes=64, file_pages=2, segment_bytes=300)
+
+
+@dataclass
+class _Notes:
+    """The events, the LSNs of the records that the spec has, and its number for each transaction."""
+
+    lines: list[bytes] = field(default_factory=list)
+    lsns: list[int] = field(default_factory=list)
+    numbers: dict[int, int] = field(default_factory=dict)
+
+    def emit(self, event: str, **fields: object) -> None:
+        self.lines.append(msgspec.json.encode({"event": event, **fields}) + b"\n")
+
+
+class _Observed(Pager):
+    def __init__(self, files: MemoryFiles, notes: _Notes) -> None:
+        self._notes = notes
+        super().__init__(files, _LAYOUT)
+        notes.emit("Resume", values=self.values())
+
+    def values(self) -> list[int]:
+        return [self.read(page, 0, 1)[0] for page in PAGES]
+
+    def _redo(self, dirty: dict[int, int]) -> None:
+        notes, append, force, flush = self._notes, self.wal.append, self.wal.force, self.pool.flush
+        notes.lsns = [lsn for lsn in notes.lsns if lsn < self.wal.end]
+        notes.emit("Crash", kept=len(notes.lsns))
+        super()._redo(dirty)
+        notes.emit("Redone", values=self.values())
+
+        def appending(record: bytes) -> int:
+            lsn = append(record)
+            self._note(msgspec.msgpack.decode(record, type=Record), lsn)
+            return lsn
+
+        def forcing() -> None:
+            force()
+            notes.emit("Force")
+
+        def flushing(page: int) -> None:
+            flush(page)
+            notes.emit("Flush", page=page)
+
+        vars(self.wal).update(append=appending, force=forcing)
+        vars(self.pool).update(flush=flushing)
+
+    def _note(self, record: Record, lsn: int) -> None:
+        emit, numbers = self._notes.emit, self._notes.numbers
+        match record:
+            case Update(transaction, _, page, _, before, _):
+                emit("Update", transaction=numbers[transaction], page=page, before=int.from_bytes(before))
+            case Compensation(transaction, _, page, _, after):
+                emit("Undo", transaction=numbers[transaction], page=page, after=after[0])
+            case End(transaction):
+                emit("End", transaction=numbers[transaction])
+            case _:
+                return
+        self._notes.lsns.append(lsn)
+
+
+def trace_recoveries(seed: int) -> bytes:
+    """The events of two transactions at a time, with flushes, checkpoints and power cuts, some right after another."""
+    chance, files, notes = random.Random(f"{seed}/recovery"), MemoryFiles(), _Notes()
+    first = Pager(files, _LAYOUT)
+    for page in PAGES:
+        first.allocate(page)
+    first.checkpoint()
+    pager, open_ones, count = _Observed(files, notes), dict[int, int](), 0
+    for _ in range(STEPS):
+        what = chance.choices(("write", "commit", "flush", "checkpoint", "cut"), (8, 2, 3, 1, 2))[0]
+        side, page = chance.randrange(2), chance.choice(PAGES)
+        other = notes.numbers.get(open_ones.get(1 - side, 0))
+        if what == "write" and pager.values()[page - 1] != other:
+            if side not in open_ones:
+                open_ones[side] = pager.begin()
+                notes.numbers[open_ones[side]] = count = count + 1
+            pager.write(open_ones[side], page, 0, bytes([notes.numbers[open_ones[side]]]))
+        elif what == "commit" and side in open_ones:
+            pager.commit(open_ones.pop(side))
+        elif what == "flush" and page in pager.pool.dirty:
+            pager.pool.flush(page)
+        elif what == "checkpoint":
+            pager.checkpoint()
+            notes.emit("Checkpoint")
+        for _ in range(chance.randint(1, 2) if what == "cut" else 0):
+            pager.wal.write()
+            files, open_ones = files.after_power_cut(chance), {}
+            pager = _Observed(files, notes)
+    return b"".join(notes.lines)

@@ -1,0 +1,107 @@
+"""Records what a workload has requested of a store and which answers it got, to judge the states after a crash."""
+
+import os
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from hashlib import sha256
+from pathlib import Path
+
+from impl.model import VIRGIN, Register
+from impl.storage.uses import Part
+from tracegen.systems.amberio.targets.crash.recorder import FAIL_SYNC, MARK
+
+
+@dataclass
+class Owed:
+    """What has been acknowledged so far, and must survive a crash.
+
+    `steps` has the number of acknowledged steps for each path, as an index into the register's `asked` states, and
+    `writes` the same for each object in the archive. `rounds` and `incarnation` are the highest numbers given out.
+    """
+
+    steps: dict[str, int] = field(default_factory=dict)
+    writes: dict[str, int] = field(default_factory=dict)
+    parts: set[Part] = field(default_factory=set)
+    rounds: int = 0
+    incarnation: int = 0
+    is_configured: bool = False
+
+
+class Witness:
+    """Records the answers of one workload, and marks each one on the disk at `mountpoint`."""
+
+    def __init__(self, mountpoint: Path) -> None:
+        self._mountpoint = mountpoint
+        self.asked: dict[str, list[Register]] = {}
+        """Every state that each register was ever meant to have, in order."""
+        self.parts: dict[Part, bytes] = {}
+        self.archived: dict[str, list[bytes | None]] = {}
+        """Every body that each object in the archive was ever meant to have, in order; None for a deletion."""
+        self.old_rows: list[tuple[object, ...]] = []
+        """The rows of the old-format database that the workload began with, if any."""
+        self._answers: list[Callable[[Owed], object]] = []
+        self._is_begun = False
+
+    def asks(self, path: str, register: Register) -> int:
+        """A step that leads to this register was decided. Returns its number, for `answered`."""
+        states = self.asked.setdefault(path, [VIRGIN])
+        states.append(register)
+        return len(states) - 1
+
+    def asks_part(self, slot: int, content: bytes) -> Part:
+        """This part will be stored."""
+        part = slot, sha256(content).hexdigest()
+        self.parts[part] = content
+        return part
+
+    def asks_archive(self, key: str, body: bytes | None) -> Callable[[], None]:
+        """This object will be written, or deleted. Returns what to call once that was acknowledged."""
+        bodies = self.archived.setdefault(key, [None])
+        bodies.append(body)
+        write = len(bodies) - 1
+        return lambda: self.record_answer(lambda owed: owed.writes.update({key: write}))
+
+    def begin(self) -> None:
+        """Everything on the disk by now counts as durable: it was there before the workload."""
+        self._is_begun = True
+        self._mark()
+
+    def record_answer(self, answer: Callable[[Owed], object]) -> None:
+        """An answer was given; `answer` adds what is owed because of it."""
+        self._answers.append(answer)
+        if self._is_begun:
+            self._mark()
+
+    def fail_sync(self, after: int) -> None:
+        """Let one sync of the disk fail, after this many that succeed."""
+        os.setxattr(self._mountpoint, FAIL_SYNC, str(after).encode())
+
+    def reads(self, path: str, register: Register) -> None:
+        """This was read after a failure, which acknowledges it: the last state, or one requested without an answer."""
+        if register != self.last_asked(path):
+            self.asks(path, register)
+        self.answered(path, len(self._states(path)) - 1)
+
+    def _mark(self) -> None:
+        os.setxattr(self._mountpoint, MARK, str(len(self._answers)).encode())
+
+    def answered(self, path: str, step: int) -> None:
+        """This step, and all before it, are durable."""
+        self.record_answer(lambda owed: owed.steps.update({path: max(step, owed.steps.get(path, 0))}))
+
+    def owed(self, answers: int) -> Owed:
+        """What must be durable after this many answers."""
+        owed = Owed()
+        for answer in self._answers[:answers]:
+            answer(owed)
+        return owed
+
+    def last_asked(self, path: str) -> Register:
+        return self._states(path)[-1]
+
+    def is_kept(self, path: str, register: Register, owed: Owed) -> bool:
+        """May the register have this state after a crash? It must be the last acknowledged one, or a later one."""
+        return register in self._states(path)[owed.steps.get(path, 0) :]
+
+    def _states(self, path: str) -> Sequence[Register]:
+        return self.asked.get(path, [VIRGIN])

@@ -1,0 +1,244 @@
+"""Short workloads for the real storage code: operations of a node on one of its disks, drawn from a seed.
+
+An archive that is a directory is on the same disk.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
+from functools import partial
+from itertools import cycle, islice
+from pathlib import Path
+from random import Random
+from typing import Final
+
+import apsw
+import msgspec
+
+from impl.cluster.registry.file import DirectoryFile
+from impl.environment import RealDisk
+from impl.errors import AmberioError
+from impl.model import NO_BALLOT, VIRGIN, Applied, Ballot, Head, PartRef, Register, slot_of
+from impl.protocol.acceptor import Step, on_accept, on_prepare
+from impl.protocol.messages import Accept, Prepare
+from impl.storage.engines import Opening, open_engine
+from impl.storage.layout import Layout, Lock
+from impl.storage.memory import Budget
+from impl.storage.parts import PartStore
+from impl.storage.sqlite import migrate
+from impl.storage.sqlite.rows import LONG_HEAD_BYTES, row_of
+from impl.storage.steps import Decide
+from impl.storage.store import RegisterStore
+from impl.storage.uses import Part
+from impl.trace import NoTrace
+from tracegen.systems.amberio.targets.crash.archive import write_some
+from tracegen.systems.amberio.targets.crash.witness import Witness
+
+PATHS: Final = ("a", "a/b", "bucket/key", "z")
+FORGOTTEN: Final = "soon/to/be/forgotten"
+SIZES: Final = (0, 10, 3000, 20_000)
+LOG_PAGES_MAX: Final = 10
+"""Small, so that SQLite runs a few checkpoints even in a short workload."""
+CACHE_BYTES: Final = 1 << 20
+NEVER: Final = 1 << 30
+ARCHIVE: Final = "archive"
+CONFIGURATION: Final = b"what the nodes of a cluster have agreed on"
+
+
+class _ShortLogs(RealDisk):
+    log_pages_max = LOG_PAGES_MAX
+
+
+class Store:
+    """What a node opens on a disk at each start: its registers and its parts."""
+
+    def __init__(self, directory: Path, engine: str) -> None:
+        """Open the store, as `impl.node.startup.opening` does. Raises AmberioError."""
+        self._lock = Lock(directory)
+        try:
+            layout = Layout(directory)
+            opening = Opening(_ShortLogs(), Budget(0))
+            self.registers = RegisterStore(open_engine(engine, directory, opening), CACHE_BYTES)
+            if not self.registers.is_initialised:
+                self.registers.initialise(1, ())
+            self.registers.begin()
+            self.registers.start(asyncio.get_running_loop(), NoTrace())
+        except BaseException:
+            self._lock.release()
+            raise
+        self.parts = PartStore(layout, RealDisk())
+
+    async def close(self) -> None:
+        await self.parts.close()
+        await self.registers.close()
+        self._lock.release()
+
+
+class Workload:
+    """A sequence of random steps, some of which contain concurrent operations."""
+
+    def __init__(self, directory: Path, witness: Witness, chance: Random, engine: str) -> None:
+        self._engine = engine
+        self._directory = directory
+        self._open = partial(Store, directory, engine)
+        self._witness = witness
+        self._chance = chance
+        self._store: Store
+        self._round = 1
+
+    async def run(self, steps: int) -> None:
+        """Start the store, take this many steps, and stop it. No kind of step is repeated before all were taken."""
+        self._start()
+        kinds: tuple[Callable[[], Awaitable[None]], ...]
+        kinds = (
+            *(self._write, self._write, self._write, self._store_body),
+            *(self._discard, self._reserve, self._restart, self._fail, self._fail, self._archive),
+            *(partial(self._fail_to_name, restarts=restarts) for restarts in (False, True)),
+        )
+        if self._engine != "sqlite":  # there, removing a row is a write like any other
+            kinds += (self._forget, self._forget)
+        for step in islice(cycle(self._chance.sample(kinds, len(kinds))), steps):
+            await step()
+        await self._store.close()
+
+    def _start(self) -> None:
+        DirectoryFile(self._directory).create(CONFIGURATION)
+        self._witness.record_answer(lambda owed: setattr(owed, "is_configured", True))
+        self._store = self._open()
+        incarnation = self._store.registers.incarnation
+        self._witness.record_answer(lambda owed: setattr(owed, "incarnation", incarnation))
+
+    async def _restart(self) -> None:
+        await self._store.close()
+        self._start()
+
+    async def _fail(self) -> None:
+        """A sync fails, and the node restarts, as it should. What it then reads counts as acknowledged."""
+        is_commit = self._chance.random() < 0.5
+        self._witness.fail_sync(0 if is_commit else self._chance.randrange(4))
+        with suppress(AmberioError):
+            await (self._write() if is_commit else self._store_body())
+        self._witness.fail_sync(NEVER)
+        await self._store.close()
+        self._start()
+        for path in PATHS:
+            self._witness.reads(path, await self._store.registers.read(path))
+
+    async def _fail_to_name(self, *, restarts: bool) -> None:
+        """A part is stored, but the sync of its directory fails; the client then retries, perhaps after a restart."""
+        slot = slot_of(self._chance.choice(PATHS))
+        first, second = (self._witness.asks_part(slot, self._chance.randbytes(100)) for _ in range(2))
+        for _ in range(2):  # the first time that it reuses a part, the store syncs the directory anyway
+            await self._put(first)
+        self._witness.fail_sync(1)
+        with suppress(AmberioError):
+            await self._put(second)
+        self._witness.fail_sync(NEVER)
+        if restarts:
+            await self._restart()
+        await self._put(second)
+
+    async def _write(self) -> None:
+        """Several operations share a commit; some may be on the same path."""
+        steps = []
+        for _ in range(self._chance.randint(1, 4)):
+            path = self._chance.choice(PATHS)
+            if self._chance.random() < 0.3:
+                steps.append(self._take(path, partial(on_prepare, request=Prepare(path, self._ballot()))))
+            else:
+                steps.append(
+                    self._take(path, self._accept(path, bytes([self._round % 256]) * self._chance.choice(SIZES)))
+                )
+        await _all(steps)
+
+    async def _forget(self) -> None:
+        """A register comes and goes, each time up to a checkpoint. Nothing is owed of it, but a store that opens."""
+        for step in (Step(Register(self._ballot()), True, None), Step(VIRGIN, True, None, forgets=True)):
+            await self._store.registers.apply(FORGOTTEN, slot_of(FORGOTTEN), partial(_decided, step))
+            await self._restart()
+
+    async def _store_body(self) -> None:
+        """Store the parts first, then the head that names them."""
+        path = self._chance.choice(PATHS)
+        contents = [self._chance.randbytes(self._chance.choice(SIZES)) for _ in range(self._chance.randint(1, 2))]
+        parts = [self._witness.asks_part(slot_of(path), content) for content in contents]
+        await _all(map(self._put, parts))
+        await self._take(path, self._accept(path, None, parts))
+
+    async def _put(self, part: Part) -> None:
+        await self._store.parts.put(*part, [self._witness.parts[part]])
+        self._witness.record_answer(lambda owed: owed.parts.add(part))
+
+    async def _discard(self) -> None:
+        """Delete a part that no head names any more."""
+        named = {
+            (slot_of(path), part.digest)
+            for path in PATHS
+            if (head := self._witness.last_asked(path).head) is not None
+            for part in head.parts
+        }
+        unused = sorted(self._witness.parts.keys() - named)
+        if unused:
+            part = unused[0]
+            self._witness.record_answer(lambda owed: owed.parts.discard(part))
+            self._store.parts.uses.seen(set(), {part}, 0.0)
+            await self._store.parts.discard(*part)
+
+    async def _archive(self) -> None:
+        await write_some(self._directory.with_name(ARCHIVE), self._witness, self._chance)
+
+    async def _reserve(self) -> None:
+        last = await self._store.registers.reserve_rounds(10) + 9
+        self._witness.record_answer(lambda owed: setattr(owed, "rounds", last))
+
+    async def _take(self, path: str, decide: Decide) -> None:
+        register = decide(self._witness.last_asked(path)).register
+        step = self._witness.asks(path, register)
+        await self._store.registers.apply(path, slot_of(path), decide)
+        self._witness.answered(path, step)
+
+    def _accept(self, path: str, body: bytes | None, parts: list[Part] | None = None) -> Decide:
+        ballot = self._ballot()
+        refs = tuple(PartRef(digest, len(self._witness.parts[slot, digest])) for slot, digest in parts or ())
+        size_bytes = sum(part.size_bytes for part in refs) + len(body or b"")
+        etag = f"etag{ballot.round}"
+        applied = Applied(f"w{ballot.round}", ballot.round, etag, size_bytes, False)
+        head = Head(ballot.round, False, etag, size_bytes, "text/plain", 1_700_000_000_000, body, refs, (applied,))
+        return partial(on_accept, request=Accept(path, ballot, head, NO_BALLOT))
+
+    def _ballot(self) -> Ballot:
+        self._round += 1
+        return Ballot(self._round, "n1")
+
+
+def _decided(step: Step, found: Register) -> Step:
+    return step
+
+
+async def _all(steps: Iterable[Awaitable[None]]) -> None:
+    """Run the steps concurrently, and wait for all of them even if some fail."""
+    for outcome in await asyncio.gather(*steps, return_exceptions=True):
+        if outcome is not None:
+            raise outcome
+
+
+def make_old(directory: Path, witness: Witness) -> None:
+    """Create a database in the first format, with a register for each path, as a clean stop would have left it."""
+    directory.mkdir()
+    connection = apsw.Connection(str(Layout(directory).database))
+    connection.pragma("journal_mode", "wal")
+    with connection:
+        migrate.FORMATS[0](connection)
+        connection.pragma("user_version", 1)
+        connection.execute("INSERT INTO node VALUES ('incarnation', 7), ('rounds', 3000)")
+        for number, path in enumerate(PATHS, start=1):
+            body = bytes([number]) * SIZES[number % len(SIZES)]
+            ballot = Ballot(number, "n1")
+            content_type = "text/plain".ljust(LONG_HEAD_BYTES if number == 1 else 0, "n")
+            fields = (number, False, "e", len(body), content_type, 0)  # and three more, which was all that heads had
+            register = Register(ballot, ballot, Head(*fields, body, (), ()))
+            witness.answered(path, witness.asks(path, register))
+            row = row_of(path, slot_of(path), register)
+            witness.old_rows.append((*row[:6], msgspec.msgpack.encode((*fields, None, (), ())), body))
+        connection.executemany("INSERT INTO registers VALUES (?, ?, ?, ?, ?, ?, ?, ?)", witness.old_rows)
+    connection.close()

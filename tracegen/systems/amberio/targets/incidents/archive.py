@@ -1,0 +1,278 @@
+"""Incidents in which the archive refuses, loses or spoils objects (docs/operate/archive.md)."""
+
+import asyncio
+import shutil
+from collections import Counter
+from dataclasses import replace
+from typing import Final
+
+from impl.archive.interface import KEY_BYTES_MAX
+from tracegen.backends.archive.interface import Existing
+from tracegen.backends.archive.shape import KEY_PREFIX, ArchiveShape
+from tracegen.core.scenario import ClusterShape
+from tracegen.systems.amberio.sim.archive import Faults
+from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, AT_ONCE_S, LARGE, Incident, Site, expect, until
+from tracegen.systems.amberio.workload.existing import STATE
+
+OLD: Final = {"old/large": bytes(LARGE), "old/small": b"small", "old/empty": b"", "top": b"top"}
+"""What the archive holds from before the cluster."""
+
+
+async def key_is_refused(site: Site) -> None:
+    """A write-through that the archive refuses, while it takes others, gets a 424. It is kept, and shipped later."""
+    site.archive.refused_keys.add(f"{KEY_PREFIX}a")
+    site.bodies["a"] = b"refused"
+    await site.must(424, "PUT", "a", b"refused")
+    await site.read("a")
+    await site.put("b")
+    site.archive.faults.refuse = True
+    site.bodies["c"] = b"waits"
+    await site.must(503, "PUT", "c", b"waits")
+    await asyncio.sleep(A_WHILE_S)
+    expect("what is set aside", await _set_aside(site), ["a"])
+    site.archive.faults.refuse = False
+    site.archive.refused_keys.clear()
+
+
+async def retry_is_refused(site: Site) -> None:
+    """A write-through whose first attempt fails, and whose second is refused, is not acknowledged."""
+    await site.put("deleted", "replaced", size_bytes=1)
+    for method, path, body in (("DELETE", "deleted", None), ("PUT", "replaced", b"new")):
+        site.bodies[path] = body
+        asking = asyncio.create_task(site.ask(method, path, body or b""))
+        await _next_request(site, "head_object")
+        site.archive.failing_keys.add(KEY_PREFIX + path)
+        await _next_request(site, f"{method.lower()}_object")
+        site.archive.refused_keys.add(KEY_PREFIX + path)
+        expect(f"whether the {method} is acknowledged", (await asking).status < 300, False)
+    site.archive.failing_keys.clear()
+    site.archive.refused_keys.clear()
+
+
+async def key_is_too_long(site: Site) -> None:
+    """The longest key that S3 takes is archived. A longer one is refused when it is written."""
+    longest = "x" * (KEY_BYTES_MAX - len(KEY_PREFIX))
+    await site.must(404, "GET", f"{longest}x")
+    await site.must(400, "PUT", f"{longest}x", b"refused")
+    await site.must(404, "DELETE", f"{longest}x")
+    await site.put(longest)
+    await site.must(404, "POST", f"{STATE}/blobs/{longest}x")
+
+
+async def unshipped_body_is_lost(site: Site) -> None:
+    """A body that is lost before it is shipped is set aside, and holds up no other."""
+    site.archive.faults.outage = "refuses"
+    await site.put("a", "b")
+    site.lose_body("a")
+    site.archive.faults.outage = None
+    await until("nothing waits", lambda: not site.metric("unshipped"))
+    expect("what is set aside, and archived", (await _set_aside(site), [*site.archived()]), (["a"], ["b"]))
+    await site.put("a")
+
+
+async def evicted_body_rots(site: Site) -> None:
+    """Bytes that have rotted in the archive are never served. An outage is not mistaken for that."""
+    await site.put("a", "b")
+    await until("both are evicted", lambda: not site.holders("a") + site.holders("b"))
+    site.archive.rot(f"{KEY_PREFIX}a")
+    await site.must(500, "GET", "a")
+    site.archive.faults.outage = "refuses"
+    await site.must(503, "GET", "b")
+    site.archive.faults.outage = None
+    await site.stop("n2", "n3")
+    await site.must(503, "GET", "only-promised")
+    await site.start("n2", "n3")
+    expect("what the ledger calls short", [each.path for each in (await site.durability("n1")).examples], ["a"])
+    await site.delete("a")
+
+
+async def archived_body_is_lost(site: Site) -> None:
+    """A new disk takes from the archive what no other node has any more. In an outage, it is not called lost."""
+    await site.put("a")
+    await site.until_shipped()
+    await site.stop("n3")
+    await site.cluster.lose_disk("n3")
+    site.lose_body("a")
+    await site.start("n3")
+    await until("the new disk has its share", lambda: "n3" in site.holders("a"))
+    site.archive.faults.outage = "refuses"
+    await asyncio.sleep(1)
+    site.lose_body("a")
+    await site.must(503, "GET", "a")
+    site.archive.faults.outage = None
+
+
+async def disks_are_over_their_limit(site: Site) -> None:
+    """A node evicts what it must and not all that it may, and does not fetch it back unasked."""
+    paths = [f"object-{number}" for number in range(8)]
+    await site.put(*paths)
+    await asyncio.sleep(2 * A_WHILE_S)
+    kept = Counter(node for path in paths for node in site.holders(path))
+    expect(
+        f"whether each node has kept 3 to 6 parts, by {kept}",
+        {kept[node] for node in site.cluster.nodes} <= {3, 4, 5, 6},
+        True,
+    )
+    expect("the parts that were fetched", site.archive.requests["get_object"], 0)
+
+
+async def imports_are_restored(site: Site) -> None:
+    """Imported objects that have been restored are served without the archive. Only folders become buckets."""
+    site.bodies |= OLD
+    await site.put("deleted")
+    await site.delete("deleted")
+    for path in ("deleted", "unknown"):
+        await site.must(404, "POST", f"{STATE}/restore/{path}")
+    for path in OLD:
+        await site.must(200, "POST", f"{STATE}/restore/{path}")
+    await site.must(404, "HEAD", "/top")
+    await site.must(200, "HEAD", "/old")
+    site.archive.faults.outage = "refuses"
+    await site.read(*OLD)
+    site.archive.faults.outage = None
+
+
+async def import_is_replaced(site: Site) -> None:
+    """An imported object that somebody replaces or deletes in the archive is reported as lost, and not as missing."""
+    site.bodies |= OLD
+    await asyncio.sleep(A_WHILE_S)
+    site.archive.hold([Existing(f"{KEY_PREFIX}old/small", b"other", "text/plain")])
+    await site.archive.access("somebody").delete_object(f"{KEY_PREFIX}old/large", None)
+    for path in ("old/small", "old/large"):
+        await site.must(500, "GET", path)
+        await site.put(path)
+
+
+async def stopped_while_it_hangs(site: Site) -> None:
+    """Nodes stop in time while the archive is silent, and ship what was under way after their next start."""
+    site.bodies |= OLD
+    await asyncio.sleep(A_WHILE_S)
+    site.archive.faults.outage = "silent"
+    site.bodies["a"] = b"under way"
+    asking = asyncio.gather(site.ask("PUT", "a", b"under way"), site.ask("GET", "old/large"))
+    await asyncio.sleep(A_WHILE_S)
+    began_s = site.cluster.loop.time()
+    await site.stop(*site.cluster.nodes)
+    expect("whether they stopped within 15 s", site.cluster.loop.time() - began_s < 15, True)
+    expect("the requests that succeeded", [each for each in await asking if each.status in (200, 201)], [])
+    site.archive.faults.outage = None
+    await site.start(*site.cluster.nodes)
+
+
+async def archive_asks_for_time(site: Site) -> None:
+    """A node leaves the archive alone for as long as it asks, and gets through although most writes fail."""
+    await asyncio.sleep(1)
+    site.archive.faults = Faults(throttle=1.0, retry_after_s=4.0)
+    await site.put("a", size_bytes=3 * LARGE)
+    await asyncio.sleep(3)
+    expect("whether it was asked more than once, and probed", site.archive.done["throttle"] > 2, False)
+    site.archive.faults = Faults(fail=0.6, only=frozenset({"upload_part", "put_object"}))
+    await site.put("b", "c", size_bytes=3 * LARGE)
+    await site.until_shipped()
+    site.archive.faults = Faults()
+
+
+async def directory_is_unmounted(site: Site) -> None:
+    """Nothing is written to an archive's directory that was used and is now empty, not after a restart either."""
+    assert site.directory is not None
+    root, elsewhere = site.directory.root, site.directory.root.with_name("unmounted")
+    await site.put("a")
+    await asyncio.sleep(1)
+    await asyncio.gather(*map(site.cluster.kill, site.cluster.nodes))
+    root.rename(elsewhere)
+    root.mkdir()
+    await site.start(*site.cluster.nodes)
+    await site.put("b")
+    await asyncio.sleep(A_WHILE_S)
+    expect("what is at the mount point, and who finds it up", ([*root.iterdir()], site.metric("archive_up")), ([], 0))
+    elsewhere.replace(root)
+    await until("all find it up", lambda: site.metric("archive_up") == 3)
+
+
+async def refusal_comes_late(site: Site) -> None:
+    """The refusal of one generation does not set the next one aside."""
+    site.archive.refused_keys.add(f"{KEY_PREFIX}a")
+    way = site.archive.way("n1")
+    way.faults.slow_s = 0.3
+    await site.put("a")
+    await until("the archive has refused it", lambda: way.done["refuse"], AT_ONCE_S)
+    site.archive.refused_keys.clear()
+    await site.put("a", size_bytes=1)
+
+
+async def import_meets_an_outage(site: Site) -> None:
+    """While an import waits for the archive, no path that may be there is called missing, nor its bucket free."""
+    site.bodies |= OLD
+    site.archive.faults.outage = "refuses"
+    await site.must(503, "GET", "unknown")
+    await site.must(503, "PUT", "/new")
+    await site.change("limit 1000000")
+    site.archive.faults.outage = None
+    await asyncio.sleep(A_WHILE_S)
+
+
+async def shipment_takes_too_long(site: Site) -> None:
+    """A write-through to an archive that is too slow may be tried again. It is not set aside as refused."""
+    await site.put("a", size_bytes=1)
+    site.archive.way("n1").faults.slow_s = 0.3
+    site.bodies["a"] = b"slow"
+    await site.must(503, "PUT", "a", b"slow")
+    expect("what is set aside", await _set_aside(site), [])
+    site.archive.way("n1").faults.slow_s = 0.0
+
+
+async def index_has_gaps(site: Site) -> None:
+    """The archive's index has every object, also beyond pages of rows that it leaves out."""
+    for bucket in ("one", "two", "three", "four"):
+        await site.create(bucket)
+    await site.put("!", "a", "b", "c", size_bytes=1)
+    expect("the index", await site.listed(f"{STATE}/index"), [*site.bodies])
+
+
+async def directory_is_changed(site: Site) -> None:
+    """Another directory in the configuration is a new archive, and not a missing mount."""
+    assert site.directory is not None
+    await asyncio.sleep(1)
+    shutil.rmtree(site.directory.root)
+    site.directory.root.mkdir()
+    await site.reconfigure("n1", "archive", directory=site.directory.root)
+    await site.put("a")
+
+
+async def _next_request(site: Site, operation: str) -> None:
+    before = site.archive.requests[operation]
+    await until(f"a {operation} arrives", lambda: site.archive.requests[operation] > before, AT_ONCE_S)
+
+
+async def _set_aside(site: Site) -> list[str]:
+    return [each["path"] for each in (await site.json(STATE))["refused"]]
+
+
+THREE: Final = ClusterShape(slots=2, parts_grace_s=2.0)
+ONE: Final = ClusterShape(1, 1, 1, slots=2)
+BACK: Final = ArchiveShape("s3", "write_back", request_life_s=2.0)
+THROUGH: Final = replace(BACK, mode="write_through")
+IMPORTING: Final = replace(THROUGH, holds=len(OLD))
+EXISTING: Final = tuple(Existing(KEY_PREFIX + path, body, "text/plain") for path, body in OLD.items())
+INCIDENTS: Final = {
+    "key-is-refused": Incident(key_is_refused, THREE, THROUGH),
+    "retry-is-refused": Incident(retry_is_refused, ONE, replace(THROUGH, request_life_s=900)),
+    "key-is-too-long": Incident(key_is_too_long, THREE, IMPORTING),
+    "unshipped-body-is-lost": Incident(unshipped_body_is_lost, THREE, BACK),
+    "evicted-body-rots": Incident(evicted_body_rots, THREE, replace(BACK, evict_above_bytes=1)),
+    "archived-body-is-lost": Incident(archived_body_is_lost, THREE, BACK),
+    "archived-stripe-is-lost": Incident(archived_body_is_lost, replace(THREE, code="rs 2+1"), BACK),
+    "disks-are-over-their-limit": Incident(
+        disks_are_over_their_limit, THREE, replace(BACK, evict_above_bytes=6 * LARGE)
+    ),
+    "imports-are-restored": Incident(imports_are_restored, THREE, IMPORTING, EXISTING),
+    "import-is-replaced": Incident(import_is_replaced, THREE, IMPORTING, EXISTING),
+    "stopped-while-it-hangs": Incident(stopped_while_it_hangs, THREE, replace(IMPORTING, request_life_s=900), EXISTING),
+    "directory-is-unmounted": Incident(directory_is_unmounted, THREE, replace(BACK, kind="directory")),
+    "refusal-comes-late": Incident(refusal_comes_late, ONE, replace(BACK, settings={"refused_again_s": 3600})),
+    "import-meets-an-outage": Incident(import_meets_an_outage, THREE, IMPORTING, EXISTING),
+    "archive-asks-for-time": Incident(archive_asks_for_time, ONE, BACK),
+    "shipment-takes-too-long": Incident(shipment_takes_too_long, ONE, replace(THROUGH, request_life_s=0.5)),
+    "index-has-gaps": Incident(index_has_gaps, ONE, BACK),
+    "directory-is-changed": Incident(directory_is_changed, ONE, replace(BACK, kind="directory")),
+}

@@ -1,0 +1,83 @@
+"""Incidents with bodies that only the archive has, or that a node is about to leave to it (docs/operate/archive.md)."""
+
+import asyncio
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+from tracegen.backends.archive.shape import KEY_PREFIX
+from tracegen.systems.amberio.targets.incidents.archive import BACK, EXISTING, IMPORTING, OLD, ONE, THREE
+from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, Site, expect, until, versioning
+
+
+async def eviction_is_not_confirmed(site: Site) -> None:
+    """A body is not evicted while the archive does not answer, nor once the archive has lost it."""
+    await site.put("a")
+    await asyncio.sleep(A_WHILE_S)
+    await site.archive.access("somebody").delete_object(f"{KEY_PREFIX}a", None)
+    site.archive.faults.outage = "refuses"
+    await site.put("b", "c")
+    await asyncio.sleep(2 * A_WHILE_S)
+    site.archive.faults.outage = None
+    await until("another body is evicted", lambda: not site.holders("b"))
+    await site.read("a")
+    await site.put("a")
+
+
+async def imports_are_evicted(site: Site) -> None:
+    """What a node has cached of an imported body is evicted like any other, also if it is no replica."""
+    site.bodies |= OLD
+    for node in site.cluster.nodes:
+        await site.must(200, "GET", "old/large", at=node)
+    await until("all caches are empty", lambda: not site.holders("old/large"))
+
+
+async def older_version_is_lost(site: Site) -> None:
+    """The archive has only the current version, so a node that loses an older one fetches it from a replica."""
+    await site.create("bucket", versioning=versioning("Enabled"))
+    await site.put("bucket/a")
+    older = site.bodies["bucket/a"]
+    await site.must(200, "PUT", "/bucket?versioning", versioning("Suspended").encode())
+    await site.put("bucket/a")
+    await until("the current version is evicted", lambda: not site.holders("bucket/a"))
+    site.bodies["bucket/a"] = older
+    site.lose_body("bucket/a", "n1")
+    await until("n1 has the older one again", lambda: "n1" in site.holders("bucket/a"))
+    await site.must(204, "DELETE", "/bucket/a?versionId=null")
+
+
+async def reader_hangs_up(site: Site) -> None:
+    """A reader that gives up does not take the fetch with it that others wait for."""
+
+    async def give_up() -> bool:
+        with suppress(TimeoutError):
+            await asyncio.wait_for(site.running("n1").node.restore("a"), 0.1)
+        return True
+
+    await site.put("a")
+    await until("it is evicted", lambda: not site.holders("a"))
+    site.archive.way("n1").faults.slow_s = 0.3
+    _, answer = await asyncio.gather(site.at("n1", give_up()), site.ask("GET", "a"))
+    expect("the other reader's body", answer.body, site.bodies["a"])
+
+
+async def import_has_rotted(site: Site) -> None:
+    """A new cluster does not serve an object that has rotted in the archive of the old one."""
+    await site.put("a")
+    await site.lose_cluster()
+    site.archive.rot(f"{KEY_PREFIX}a")
+    await site.start("n1")
+    await site.must(500, "GET", "a")
+    await site.put("a")
+
+
+EVICTING: Final = replace(BACK, evict_above_bytes=1)
+INCIDENTS: Final = {
+    "eviction-is-not-confirmed": Incident(eviction_is_not_confirmed, ONE, replace(BACK, evict_above_bytes=2 * LARGE)),
+    "imports-are-evicted": Incident(
+        imports_are_evicted, replace(THREE, nodes=4, parts_grace_s=0), replace(IMPORTING, evict_above_bytes=1), EXISTING
+    ),
+    "older-version-is-lost": Incident(older_version_is_lost, THREE, EVICTING),
+    "reader-hangs-up": Incident(reader_hangs_up, ONE, EVICTING),
+    "import-has-rotted": Incident(import_has_rotted, ONE, IMPORTING),
+}

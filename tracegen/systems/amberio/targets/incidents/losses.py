@@ -1,0 +1,188 @@
+"""Incidents in which copies are spoilt, or every copy is lost (docs/internals/bit-rot.md, docs/operate/erasure-coding.md)."""
+
+import asyncio
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from tracegen.backends.archive.shape import ArchiveShape
+from tracegen.backends.sim.vfs import is_intact
+from tracegen.core.scenario import ClusterShape
+from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, Site, expect, until
+from tracegen.systems.amberio.workload.native import BLOBS
+
+
+async def only_row_rots(site: Site) -> None:
+    """An object whose only row has rotted answers an error, and keeps its body, until it is written or deleted."""
+    await site.put("intact", "rewritten", "deleted")
+    node, holders = site.running("n1").node.locate("intact")[1].nodes[0], site.holders("rewritten")
+    await site.stop(node)
+    site.cluster.rot_paths(node, "rewritten", "deleted")
+    await site.start(node)
+    await site.must(500, "GET", "rewritten", at=node)
+    await site.read("intact")
+    expect("the list", await site.listed(), ["intact"])
+    await asyncio.sleep(A_WHILE_S)
+    expect("who has the body", site.holders("rewritten"), holders)
+    expect("the slots in which nothing is collected", site.metric("gc_slots_unreadable"), 1)
+    expect("the registers that are still being recovered", site.metric("registers_lost"), 0)
+    totals = await site.durability(node)
+    expect("what the ledger calls lost", {each.path for each in totals.examples}, {"rewritten", "deleted"})
+    await site.put("rewritten", at=node)
+    if site.cluster.archive is not None:  # or it counts as never written, and stays in the archive
+        await site.put("deleted")
+    await site.delete("deleted", at=node)
+
+
+async def rot_after_the_factor_rose(site: Site) -> None:
+    """Once there are more copies, a list fails rather than leave out a rotten row."""
+    await site.change("factor 3; settle")
+    await site.stop("n3")
+    await site.put("a")
+    await site.stop("n2")
+    site.cluster.rot_paths("n1", "a")
+    await site.start("n3")
+    await site.must(503, "GET", BLOBS)
+    await site.start("n2")
+
+
+async def only_database_is_damaged(site: Site) -> None:
+    """A node that has no replicas does not give up a damaged database. It starts from a copy."""
+    await site.put("a")
+    await site.stop("n1")
+    await site.cluster.copy_disk("n1")
+    await site.cluster.rot_rows("n1", "", "node_root")
+    await site.must_not_start("n1", "backup")
+    site.cluster.numbered_disks("n1")[1].put_back()
+    await site.start("n1")
+
+
+async def body_is_lost(site: Site) -> None:
+    """A body is called lost only once all nodes have answered. It does not block replacing a disk."""
+    await site.put("intact", "rewritten", "deleted")
+    await site.stop("n3")
+    site.lose_body("rewritten")
+    site.lose_body("deleted")
+    await site.must(503, "GET", "rewritten")
+    await site.cluster.lose_disk("n3")
+    await site.start("n3")
+    await site.must(500, "GET", "rewritten")
+    await until("the new disk has the intact body", lambda: "n3" in site.holders("intact"))
+    totals = await site.durability("n1", mends=True)
+    expect("the objects that are short, and what they survive", (totals.short, totals.slots[0].nodes), (2, -1))
+    await site.put("rewritten")
+    await site.delete("deleted")
+
+
+async def last_copy_is_away(site: Site) -> None:
+    """What a node that is down may still have is not given up: all copies come back with it."""
+    await site.put("a")
+    await site.stop("n3")
+    site.lose_body("a", "n1", *(["n2"] if site.cluster.operators.shape.code == "none" else []))
+    await site.must(503, "GET", "a")
+    await asyncio.sleep(A_WHILE_S)
+    await site.start("n3")
+    await until("all nodes have their share again", lambda: len(site.holders("a")) == 3)
+
+
+async def rack_is_lost_after_a_write(site: Site) -> None:
+    """A coded write that one node has missed survives the loss of any rack, if a whole stripe would."""
+    for missing, rack in (("n1", ("n2", "n5")), ("n5", ("n3", "n6"))):
+        await site.stop(missing)
+        await site.put("a")
+        await site.stop(*rack)
+        await site.start(missing)
+        await site.read("a")
+        await site.start(*rack)
+    await site.put("a")
+    survives = (await site.durability("n1")).slots[0]
+    expect("the nodes and racks that may be lost", (survives.nodes, survives.racks), (2, 1))
+
+
+async def mended_by_hand(site: Site) -> None:
+    """Without healing, the ledger counts what is missing, says when it cannot, and mends only when it is asked to."""
+    await site.put("a", "b")
+    site.lose_body("a", "n2")
+    await site.stop("n2", "n3")
+    expect("whether a count without a quorum says so", bool((await site.durability("n1")).trouble), True)
+    await site.start("n2", "n3")
+    expect("the objects that are short", (await site.durability("n1")).short, 1)
+    expect("who has the body", site.holders("a"), ["n1", "n3"])
+    expect("the objects that are short after mending", (await site.durability("n1", mends=True)).short, 0)
+    expect("who has the body", site.holders("a"), ["n1", "n2", "n3"])
+
+
+async def stripes_are_watched(site: Site) -> None:
+    """The metrics by which an operator waits before replacing the next disk count what is not whole."""
+    await site.put("a", "b", "c")
+    await until("all stripes are checked", lambda: not site.metric("stripes_unchecked"))
+    await site.stop("n3")
+    await until("all stripes lack a shard", lambda: site.metric("stripes_damaged") == 3)
+    await site.cluster.lose_disk("n3")
+    site.lose_body("a", "n2")
+    await site.start("n3")
+    await until(
+        "only one is damaged", lambda: (site.metric("stripes_damaged"), site.metric("stripes_unchecked")) == (1, 0)
+    )
+    expect("the shards of the others", len(site.holders("b") + site.holders("c")), 6)
+    await site.delete("a")
+    await until("none is damaged", lambda: not site.metric("stripes_damaged"))
+
+
+async def body_is_altered_on_its_way(site: Site) -> None:
+    """Bytes that were altered between two nodes are neither stored nor served."""
+    ways = site.cluster.network.ways
+    ways["n1", "n2"].bodies_to_alter = ways["n1", "n3"].bodies_to_alter = 1
+    await site.put("a", at="n1")
+    expect("the bodies left to alter", min(ways["n1", node].bodies_to_alter for node in ("n2", "n3")), 0)
+    files = (file for node in site.cluster.nodes for file in site.cluster.disk(node).files(site.digest("a")))
+    expect(
+        "the files with other bytes", [name for name, content in files if not is_intact(Path(name).name, content)], []
+    )
+    await site.put("a")
+    site.lose_body("a", "n1")
+    ways["n2", "n1"].bodies_to_alter = ways["n3", "n1"].bodies_to_alter = 1
+    answer = await site.ask("GET", "a", at="n1")
+    expect("the answers left to alter", min(ways[node, "n1"].bodies_to_alter for node in ("n2", "n3")), 0)
+    expect("whether other bytes are served", answer.status == 200 and answer.body != site.bodies["a"], False)
+    ways["n2", "n1"].bodies_to_alter = ways["n3", "n1"].bodies_to_alter = 0
+    await site.put("a")
+
+
+async def shards_are_misplaced(site: Site) -> None:
+    """Wherever the shards of a stripe have got to, each node ends up with one of them."""
+    await site.put(*map(str, range(12)))
+    await site.stop(*(nodes := site.cluster.nodes))
+    shards = [(node, *file) for node in nodes for file in site.cluster.disk(node).files("/shards/")]
+    for path in site.bodies:
+        site.lose_body(path)
+    for node, name, content in shards:
+        for other in site.chance.sample(nodes, site.chance.randint(1, 2)):
+            site.cluster.disk(other).write_durably(Path(name.replace(f"/{node}/", f"/{other}/")), [content])
+    await site.start(*nodes)
+    await until("all stripes are spread", lambda: all(site.holders(path) == [*nodes] for path in site.bodies))
+
+
+THREE: Final = ClusterShape(slots=1, parts_grace_s=2.0)
+CODED: Final = replace(THREE, code="rs 2+1")
+ONE: Final = replace(THREE, nodes=1, factor=1, min_write_replicas=1)
+INCIDENTS: Final = {
+    "only-row-rots": Incident(only_row_rots, ONE),
+    "only-row-of-an-archived-object-rots": Incident(only_row_rots, ONE, ArchiveShape("s3", "write_back")),
+    "only-row-of-a-stripe-rots": Incident(only_row_rots, replace(CODED, factor=1, min_write_replicas=1)),
+    "rot-after-the-factor-rose": Incident(rot_after_the_factor_rose, replace(ONE, nodes=3, heal_every_s=0)),
+    "only-database-is-damaged": Incident(only_database_is_damaged, ONE),
+    "body-is-lost": Incident(body_is_lost, THREE),
+    "stripe-is-lost": Incident(body_is_lost, CODED),
+    "last-copy-is-away": Incident(last_copy_is_away, THREE),
+    "last-shard-is-away": Incident(last_copy_is_away, CODED),
+    "rack-is-lost-after-a-write": Incident(
+        rack_is_lost_after_a_write, replace(THREE, nodes=6, racks=3, code="rs 4+2", heal_every_s=0)
+    ),
+    "copy-mended-by-hand": Incident(mended_by_hand, replace(THREE, heal_every_s=0)),
+    "shard-mended-by-hand": Incident(mended_by_hand, replace(CODED, heal_every_s=0)),
+    "stripes-are-watched": Incident(stripes_are_watched, CODED),
+    "part-is-altered-on-its-way": Incident(body_is_altered_on_its_way, ClusterShape(slots=1)),
+    "shard-is-altered-on-its-way": Incident(body_is_altered_on_its_way, ClusterShape(slots=1, code="rs 2+1")),
+    "shards-are-misplaced": Incident(shards_are_misplaced, replace(THREE, nodes=4, code="rs 2+2")),
+}

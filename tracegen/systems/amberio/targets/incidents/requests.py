@@ -1,0 +1,170 @@
+"""Requests that no load sends: late retries in each kind of bucket, odd keys, limits, and forgeries (docs/reference/s3.md)."""
+
+from email.utils import parsedate_to_datetime
+from functools import partial
+from itertools import count, pairwise
+from typing import Final
+from urllib.parse import quote
+
+import msgspec
+
+from impl.model import RECENT_WRITES_MAX
+from impl.services.rules.replication import STAMP_HEADER
+from tracegen.core.scenario import ClusterShape
+from tracegen.systems.amberio.drills.drill import xml
+from tracegen.systems.amberio.drills.roles import AS_GUEST, AS_HOST
+from tracegen.systems.amberio.targets.incidents.site import Incident, Site, expect, versioning
+from tracegen.systems.amberio.targets.incidents.version import ENCRYPTION, LONG_AGO, begin_upload, texts
+from tracegen.systems.amberio.workload.native import WRITE_ID
+from tracegen.systems.amberio.workload.shapes import OUTCOME, header
+
+VERSIONED: Final = versioning("Enabled")
+ENCRYPTED: Final = xml(
+    ServerSideEncryptionConfiguration=xml(Rule=xml(ApplyServerSideEncryptionByDefault=xml(SSEAlgorithm="AES256")))
+)
+ODD_KEYS: Final = ("A", "a", "a b", "a%2Fb", "a&b", "a+b", "a-b", "a.b", "a/b", "a/b/c", "a0", "é", "\uff5e", "😀")
+"""In the order of their UTF-8 bytes, which is not that of their segments, nor that of UTF-16."""
+
+
+async def retry_comes_late(site: Site) -> None:
+    """The retry of a write never undoes a later one, by either API, with versions, with encryption, or with neither."""
+    ids = map(str, count())
+    buckets = {"plain": {}, "kept": {"versioning": VERSIONED}, "secret": {"encryption": ENCRYPTED}}
+    for bucket, settings in buckets.items():
+        await site.create(bucket, **settings)
+        await site.put(path := f"{bucket}/a", source := f"{bucket}/source", size_bytes=9)
+        for method, target, body, headers in (
+            ("PUT", path, site.chance.randbytes(9), {WRITE_ID: next(ids)}),
+            ("DELETE", path, b"", {WRITE_ID: next(ids)}),
+            ("PUT", f"/{path}", site.chance.randbytes(9), {"amz-sdk-invocation-id": next(ids)}),
+            ("PUT", f"/{path}", b"", {"amz-sdk-invocation-id": next(ids), "x-amz-copy-source": f"/{source}"}),
+            ("DELETE", f"/{path}", b"", {"amz-sdk-invocation-id": next(ids)}),
+        ):
+            send = partial(site.must, (200, 201, 204), method, target, body, **headers)
+            await send()
+            await site.put(path, size_bytes=9)
+            await send()
+            await site.read(path)
+
+
+async def attempt_is_overtaken(site: Site) -> None:
+    """An attempt that arrives after its retry has left the path's recent writes is not applied again."""
+    await site.create("bucket")
+    await site.put(path := "bucket/a", source := "bucket/source", size_bytes=9)
+    attempts = (
+        ("DELETE", path, b"", {WRITE_ID: "1"}),
+        ("PUT", path, b"native", {WRITE_ID: "2", "if-none-match": "*"}),
+        ("PUT", f"/{path}", b"s3", {"amz-sdk-invocation-id": "3"}),
+        ("DELETE", f"/{path}", b"", {"amz-sdk-invocation-id": "4"}),
+        ("PUT", f"/{path}", b"", {"amz-sdk-invocation-id": "5", "x-amz-copy-source": f"/{source}"}),
+        ("PUT", f"/{path}?tagging", xml(Tagging=xml(TagSet="")).encode(), {"amz-sdk-invocation-id": "6"}),
+    )
+    for method, target, body, headers in attempts:
+        await site.must((200, 201, 204), method, target, body, **headers)
+    await site.put(source, *[path] * RECENT_WRITES_MAX, size_bytes=9)
+    for method, target, body, headers in attempts:
+        late = await site.ask(method, target, body, **headers)
+        expect(f"the outcome of a late {method} {target}", header(late, OUTCOME), "unknown")
+    await site.read(path)
+
+
+async def invocation_id_is_reused(site: Site) -> None:
+    """A put under a used invocation id is a new write if it asks for anything else."""
+    await site.create("bucket")
+    site.bodies["bucket/a"] = b"a"
+    put = partial(site.must, 200, "PUT", "/bucket/a", b"a", amz_sdk_invocation_id="used")
+    await put()
+    others = {"content-type": "a/b", "cache-control": "no-store", "x-amz-meta-colour": "amber", ENCRYPTION: "AES256"}
+    for name, value in others.items():
+        await put(**{name: value})
+        expect(name, header(await site.must(200, "HEAD", "/bucket/a"), name.encode()), value)
+
+
+async def copy_has_conditions(site: Site) -> None:
+    """A copy, or that of a part, is made if and only if the conditions on its source hold."""
+    await site.create("bucket")
+    await site.put("bucket/source", size_bytes=9)
+    source, upload = await site.must(200, "HEAD", "/bucket/source"), await begin_upload(site, "bucket/copy")
+    etag, modified = header(source, b"etag"), header(source, b"last-modified")
+    for condition, fails, holds in (
+        ("match", '"other"', etag),
+        ("none-match", etag, '"other"'),
+        ("modified-since", modified, LONG_AGO),
+        ("unmodified-since", LONG_AGO, modified),
+    ):
+        for status, value in ((412, fails), (200, holds)):
+            headers = {"x-amz-copy-source": "/bucket/source", f"x-amz-copy-source-if-{condition}": value}
+            await site.must(status, "PUT", "/bucket/copy", **headers)
+            await site.must(status, "PUT", f"{upload}&partNumber=1", **headers)
+    site.bodies["bucket/copy"] = site.bodies["bucket/source"]
+
+
+async def limits_are_reached(site: Site) -> None:
+    """What is just within one of S3's limits is taken, and what is just beyond is refused."""
+    await site.create("bucket")
+    upload = await begin_upload(site, "bucket/a")
+    for status, more in ((200, 0), (400, 1)):
+        await site.must(status, "PUT", f"{upload}&partNumber={1 - more}", b"first")
+        await site.must(status, "PUT", f"{upload}&partNumber={10_000 + more}", b"last")
+        await site.must(status, "PUT", f"/bucket/{'k' * (1024 + more)}")
+        await site.must(status, "PUT", "/bucket/a", x_amz_tagging="&".join(f"{tag}=" for tag in range(10 + more)))
+        await site.must(status, "PUT", "/bucket/a", x_amz_tagging=f"{'k' * (128 + more)}=")
+        await site.must(status, "PUT", "/bucket/a", x_amz_tagging=f"k={'v' * (256 + more)}")
+    expect("the parts", texts(await site.must(200, "GET", upload), "PartNumber"), ["1", "10000"])
+    for target in (upload, "/bucket/a", f"/bucket/{'k' * 1024}"):
+        await site.must(204, "DELETE", target)
+
+
+async def keys_are_odd(site: Site) -> None:
+    """Every kind of list has keys in the order of their bytes, and goes on right after any of them."""
+    await site.create("bucket")
+    for key in site.chance.sample(ODD_KEYS, len(ODD_KEYS)):
+        await site.must(200, "PUT", f"/bucket/{quote(key)}", key.encode())
+    for query in ("list-type=2&start-after", "marker", "versions&key-marker"):
+        expect(f"the keys by {query}", texts(await site.must(200, "GET", f"/bucket?{query}="), "Key"), [*ODD_KEYS])
+        for key, following in pairwise(ODD_KEYS):
+            page = await site.must(200, "GET", f"/bucket?max-keys=1&{query}={quote(key)}")
+            expect(f"the key after {key} by {query}", texts(page, "Key"), [following])
+    expect("the native list", await site.listed(), [f"bucket/{key}" for key in ODD_KEYS])
+    for key in ODD_KEYS:
+        expect("the body", (await site.must(200, "GET", f"bucket/{quote(key)}")).body, key.encode())
+        await site.must(204, "DELETE", f"/bucket/{quote(key)}")
+
+
+async def expiry_is_announced(site: Site) -> None:
+    """Writes and reads say when a lifecycle rule will expire the object: at the midnight after its last day."""
+    rule = xml(ID="soon", Status="Enabled", Filter=xml(Prefix=""), Expiration=xml(Days=3))
+    await site.create("bucket", lifecycle=xml(LifecycleConfiguration=xml(Rule=rule)))
+    site.bodies["bucket/a"] = b"a"
+    written, read = await site.must(200, "PUT", "/bucket/a", b"a"), await site.must(200, "GET", "/bucket/a")
+    for answer in (written, read):
+        expires = parsedate_to_datetime(header(answer, b"x-amz-expiration").split('"')[1])
+        life = expires - parsedate_to_datetime(header(read, b"last-modified"))
+        expect("the days until it expires, and the hour", (life.days, expires.hour), (3, 0))
+
+
+async def replica_is_forged(site: Site) -> None:
+    """A client that may write, but not replicate, cannot pass its changes off as those of another cluster."""
+    actions = ["s3:PutObject*", "s3:DeleteObject"]
+    grant = {"Effect": "Allow", "Principal": "*", "Action": actions, "Resource": "arn:aws:s3:::bucket/*"}
+    policy = msgspec.json.encode({"Version": "2012-10-17", "Statement": [grant]}).decode()
+    await site.reconfigure("n1", "s3", anonymous=False)
+    for query, document in (("", ""), ("?versioning", VERSIONED), ("?policy", policy)):
+        await site.must((200, 204), "PUT", f"/bucket{query}", document.encode(), **AS_HOST)
+    site.bodies["bucket/a"] = b"a"
+    await site.must(200, "PUT", "/bucket/a", b"a", **AS_GUEST)
+    for method, query in (("PUT", ""), ("DELETE", ""), ("POST", "?uploads"), ("PUT", "?tagging")):
+        await site.must(403, method, f"/bucket/a{query}", **AS_GUEST, **{STAMP_HEADER: "other/bucket:9:a"})
+
+
+SHAPE: Final = ClusterShape(slots=4, disks_per_node=2)
+INCIDENTS: Final = {
+    "retry-comes-late": Incident(retry_comes_late, SHAPE),
+    "attempt-is-overtaken": Incident(attempt_is_overtaken, SHAPE),
+    "invocation-id-is-reused": Incident(invocation_id_is_reused, SHAPE),
+    "copy-has-conditions": Incident(copy_has_conditions, SHAPE),
+    "limits-are-reached": Incident(limits_are_reached, SHAPE),
+    "keys-are-odd": Incident(keys_are_odd, ClusterShape(slots=4)),
+    "expiry-is-announced": Incident(expiry_is_announced, SHAPE),
+    "replica-is-forged": Incident(replica_is_forged, ClusterShape(1, 1, 1, slots=1)),
+}

@@ -1,0 +1,143 @@
+"""Incidents after which a cluster starts from copies of its disks, or from empty ones (docs/operate/backup.md)."""
+
+import asyncio
+from functools import partial
+from typing import Final
+
+from impl.node.startup.opening import accept_copies, initialise
+from tracegen.core.scenario import ClusterShape
+from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, Site, expect, until
+from tracegen.systems.amberio.workload.native import WRITE_ID
+
+
+async def cluster_is_restored(site: Site) -> None:
+    """With --restored on all nodes, a cluster has all from before the first copy, and nothing after the last."""
+    await site.put("before", "overwritten")
+    for node in site.cluster.nodes:
+        await site.cluster.copy_disk(node)
+        await site.put("between")
+        await asyncio.sleep(2)
+    then = dict(site.bodies)
+    await site.put("after", "overwritten")
+    await site.restore_all()
+    site.bodies = then | {"after": None}
+    await site.put("between")
+
+
+async def one_node_is_restored(site: Site) -> None:
+    """With --restored on one node alone, it refuses to start and names the others. An empty disk is the way out."""
+    await site.put("a")
+    await site.cluster.copy_disk("n1")
+    await site.put("a", "b")
+    await site.stop("n1")
+    site.cluster.numbered_disks("n1")[1].put_back()
+    site.cluster.sim_node("n1").command(accept_copies)
+    await site.must_not_start("n1", "but not n2, n3")
+    await site.cluster.lose_disk("n1")
+    expect(
+        "whether --restored refuses an empty disk", "empty" in site.cluster.sim_node("n1").command(accept_copies), True
+    )
+    await site.start("n1")
+
+
+async def cluster_is_founded_again(site: Site) -> None:
+    """With --init, a majority serves before the last node has ever started. A second --init changes nothing."""
+    await site.lose_cluster()
+    for path in ("a", "b"):
+        for node in ("n1", "n2"):
+            expect(f"the refusal of --init on {node}", site.cluster.sim_node(node).command(initialise), "")
+        await site.start("n1", "n2")
+        await site.put(path)
+        await site.stop("n1", "n2")
+    await site.start(*site.cluster.nodes)
+
+
+async def empty_nodes_meet(site: Site) -> None:
+    """Without --init, empty nodes wait for each other, and then serve."""
+    await site.lose_cluster()
+    *first, last = site.cluster.nodes
+    starting = asyncio.create_task(site.start(*first))
+    await asyncio.sleep(A_WHILE_S)
+    expect("who serves before all have met", [node for node in first if site.cluster.sim_node(node).is_serving], [])
+    await asyncio.gather(starting, site.start(last))
+    await site.put("a")
+
+
+async def stranger_is_emptied(site: Site) -> None:
+    """A node on an empty disk that is no member yet waits until it is added."""
+    await site.put("a")
+    await site.stop("n4")
+    await site.cluster.lose_disk("n4")
+    starting = asyncio.create_task(site.start("n4"))
+    await asyncio.sleep(A_WHILE_S)
+    expect("whether n4 has begun a life", site.cluster.sim_node("n4").is_serving, False)
+    await site.change("add n4; settle")
+    await starting
+
+
+async def answer_is_lost_with_the_power(site: Site) -> None:
+    """After a power cut of all nodes, a retry gets its first outcome, also if its condition no longer holds."""
+    site.bodies["a"], same_id = b"once", {WRITE_ID: "w"}
+    await site.must(201, "PUT", "a", b"once", **same_id)
+    await site.must(200, "PUT", "/bucket")
+    await site.put("bucket/b", size_bytes=1)
+    delete = partial(site.must, 204, "DELETE", "/bucket/b", x_amz_if_match_size="1", amz_sdk_invocation_id="d")
+    await delete()
+    await site.put("bucket/b", size_bytes=2)
+    await asyncio.gather(*map(site.cluster.cut_power, site.cluster.nodes))
+    await site.start(*site.cluster.nodes)
+    await site.must(200, "PUT", "a", b"once", **same_id)
+    await delete()
+    await site.must(409, "PUT", "a", b"another", **same_id)
+
+
+async def ballots_have_run_ahead(site: Site) -> None:
+    """A node that is no replica can write where the ballots are far above its own, as they are after restarts."""
+    replicas = site.running("n1").node.locate("a")[1].nodes
+    for _ in range(3):
+        await site.stop(replicas[1])
+        await site.start(replicas[1])
+        await site.put("a", at=replicas[1])
+    await site.put("a", at=next(node for node in site.cluster.nodes if node not in replicas))
+
+
+async def init_follows_a_lost_disk(site: Site) -> None:
+    """--init is refused on a node that has lost only one of its disks."""
+    await site.put("a", "b", "c")
+    for disk in site.cluster.numbered_disks("n1").values():
+        await site.stop("n1")
+        disk.empty()
+        expect("whether --init is refused", "without --init" in site.cluster.sim_node("n1").command(initialise), True)
+        await site.start("n1")
+
+
+async def old_copy_starts_alone(site: Site) -> None:
+    """A node that started on an old copy while the others were down stops once they are back, however busy it was."""
+    await site.put("a")
+    await site.cluster.copy_disk("n1")
+    await site.put("a")
+    await asyncio.sleep(2)
+    await site.stop(*site.cluster.nodes)
+    site.cluster.numbered_disks("n1")[1].put_back()
+    await site.cluster.start_node("n1")
+    for _ in range(10):
+        await site.must(503, "PUT", "b", b"refused", at="n1")
+    await site.start("n2", "n3")
+    await until("n1 has stopped", lambda: site.cluster.state("n1") == "gone")
+    await site.start("n1")
+
+
+THREE: Final = ClusterShape(slots=4)
+INCIDENTS: Final = {
+    "cluster-is-restored": Incident(cluster_is_restored, THREE),
+    "one-node-is-restored": Incident(one_node_is_restored, THREE),
+    "cluster-is-founded-again": Incident(cluster_is_founded_again, THREE),
+    "empty-nodes-meet": Incident(empty_nodes_meet, THREE),
+    "empty-nodes-without-replicas-meet": Incident(empty_nodes_meet, ClusterShape(2, 1, 1, slots=4)),
+    "empty-node-is-alone": Incident(empty_nodes_meet, ClusterShape(1, 1, 1, slots=4)),
+    "stranger-is-emptied": Incident(stranger_is_emptied, ClusterShape(4, slots=4, spares=1)),
+    "answer-is-lost-with-the-power": Incident(answer_is_lost_with_the_power, THREE),
+    "ballots-have-run-ahead": Incident(ballots_have_run_ahead, ClusterShape(4, slots=1)),
+    "init-follows-a-lost-disk": Incident(init_follows_a_lost_disk, ClusterShape(slots=4, disks_per_node=2)),
+    "old-copy-starts-alone": Incident(old_copy_starts_alone, THREE),
+}

@@ -1,0 +1,134 @@
+"""Incidents in which a node has missed writes, and something else goes wrong before it has caught up.
+
+Of three replicas, only one can then tell the truth, so a mistake is not outvoted. A node may ask to try again.
+"""
+
+import asyncio
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+from impl.errors import NoQuorum
+from impl.node.coordinator.uploads import HEDGE_S
+from tracegen.core.scenario import ClusterShape
+from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, Site, expect, until, versioning
+from tracegen.systems.amberio.targets.incidents.version import texts
+from tracegen.systems.amberio.workload.native import BLOBS
+
+BUCKET: Final = "stale"
+MISSED: Final = ("created", "replaced", "deleted", "revived")
+"""What n3 has missed of the keys below each prefix. A list of only one shows a mistake that the others would mend."""
+KEYS: Final = 4
+
+
+async def stale_node_is_asked(site: Site) -> None:
+    """Lists at a node that has missed writes show them."""
+    await _miss_writes(site)
+    await _ask_stale_node(site)
+
+
+async def stale_beside_a_new_disk(site: Site) -> None:
+    """A node that is catching up after a lost disk does not confirm what a stale one lacks."""
+    await _miss_writes(site)
+    await site.stop("n1")
+    await site.cluster.lose_disk("n1")
+    site.cluster.disk("n2").delay_s = 0.2
+    await site.cluster.start_node("n1")
+    await until(
+        "n3 is linked to n1", lambda: all(each.status == "healthy" for each in site.running("n3").node.members())
+    )
+    await _ask_stale_node(site)
+    site.cluster.disk("n2").delay_s = 0.0
+
+
+async def stale_beside_a_failed_disk(site: Site) -> None:
+    """A disk that has failed does not confirm what a stale node reports."""
+    await _miss_writes(site)
+    await site.fail_disk("n1", f"{BUCKET}/revived/0")
+    site.cluster.disk("n2").delay_s = 0.05
+    await _ask_stale_node(site)
+    site.cluster.disk("n2").delay_s = 0.0
+    await site.mend_disks("n1")
+    await site.start("n1")
+
+
+async def stale_node_is_left_alone(site: Site) -> None:
+    """A node catches up without any read, also if it had nothing at all."""
+    await site.stop("n3")
+    await site.put("a", "b")
+    await site.start("n3")
+    await until("n3 has caught up", lambda: site.rows("n3") == site.rows("n1"))
+
+
+async def last_copy_is_slow(site: Site) -> None:
+    """A body that only a slow replica has is waited for, and not called lost."""
+    for slow, quick in (("n2", "n3"), ("n3", "n2")):
+        await site.put("a")
+        site.lose_body("a", "n1", quick)
+        site.cluster.disk(slow).delay_s = 2.5 * HEDGE_S
+        await site.must(200, "GET", "a", at="n1")
+        site.cluster.disk(slow).delay_s = 0.0
+        await asyncio.sleep(A_WHILE_S)
+    await site.durability("n1", mends=True)
+
+
+async def stale_node_has_promised(site: Site) -> None:
+    """A node that has only made promises for some paths takes over their versions, also those below a marker."""
+    await site.create(BUCKET, versioning=versioning("Enabled"))
+    await site.stop("n3")
+    await site.put(f"{BUCKET}/live", f"{BUCKET}/marked")
+    await site.delete(f"{BUCKET}/marked")
+    await site.stop("n1", "n2")
+    await site.cluster.start_node("n3")
+    for path in site.bodies:
+        await site.at("n3", _fail_to_read(site, path))
+    await site.start("n1", "n2")
+    await until("n3 has caught up", lambda: all(site.rows("n3").get(path) for path in site.bodies))
+
+
+async def _fail_to_read(site: Site, path: str) -> bool:
+    """A request would not get past its bucket."""
+    with suppress(NoQuorum):
+        await site.running("n3").node.head(path)
+    return True
+
+
+async def _miss_writes(site: Site) -> None:
+    def paths(*prefixes: str) -> list[str]:
+        return [f"{BUCKET}/{prefix}/{number}" for prefix in prefixes for number in range(KEYS)]
+
+    await site.must(200, "PUT", f"/{BUCKET}")
+    await site.put(*paths("replaced", "deleted", "revived"), size_bytes=1)
+    await asyncio.gather(*map(site.delete, paths("revived")))
+    await asyncio.sleep(0.1)
+    await site.stop("n3")
+    await site.put(*paths("created", "replaced", "revived"), size_bytes=2)
+    await asyncio.gather(*map(site.delete, paths("deleted")))
+    await site.start("n3")
+
+
+async def _ask_stale_node(site: Site) -> None:
+    async def ask(prefix: str) -> None:
+        there = {path: body for path, body in site.bodies.items() if body and f"/{prefix}/" in path}
+        by_s3, native = await asyncio.gather(
+            site.ask("GET", f"/{BUCKET}?list-type=2&prefix={prefix}/", at="n3"),
+            site.ask("GET", f"{BLOBS}?prefix={BUCKET}/{prefix}/", at="n3"),
+        )
+        if by_s3.status != 503:
+            expect(f"the sizes of what was {prefix}", texts(by_s3, "Size"), [str(len(each)) for each in there.values()])
+        if native.status != 503:
+            expect(f"how many paths were {prefix}", native.body.count(b'"path"'), len(there))
+
+    await asyncio.gather(*map(ask, MISSED))
+
+
+HEALING: Final = ClusterShape(slots=8)
+UNHEALED: Final = replace(HEALING, heal_every_s=0)
+INCIDENTS: Final = {
+    "stale-node-is-asked": Incident(stale_node_is_asked, UNHEALED),
+    "stale-beside-a-new-disk": Incident(stale_beside_a_new_disk, UNHEALED),
+    "stale-beside-a-failed-disk": Incident(stale_beside_a_failed_disk, replace(UNHEALED, disks_per_node=2)),
+    "stale-node-is-left-alone": Incident(stale_node_is_left_alone, HEALING),
+    "last-copy-is-slow": Incident(last_copy_is_slow, UNHEALED),
+    "stale-node-has-promised": Incident(stale_node_has_promised, HEALING),
+}

@@ -1,0 +1,264 @@
+"""One run: clients write, read the present and the past, list and restore, while three series of faults go on.
+
+At the end all faults are healed. The lag must then end, the drill must pass, and after all nodes have lost their disks,
+each must read everything as it was.
+"""
+
+import asyncio
+import contextlib
+import hashlib
+import itertools
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final
+
+import msgspec
+
+from impl.errors import AmberioError, ArchiveCorrupted, BadBytes, HistoryExpired, LogGap, OutcomeUnknown
+from impl.logtier.service import LogService
+from impl.model import Head
+from impl.protocol.change import NO_CONDITION, Change, Condition, apply
+from tracegen.backends.sim.loop import SimLoop, Stuck, no_collection
+from tracegen.core.run_paths import RunPlaces
+from tracegen.systems.amberio.sim.logs import quiet_logs
+from tracegen.systems.amberio.targets.log_tier.world import NODES, World
+
+MANIFEST: Final = "spec/logtiering/manifest.toml"
+DURATION_S: Final = 40.0
+RECOVERY_S: Final = 120.0
+PATIENCE_S: Final = 4.0
+PATHS: Final = tuple(f"bucket/{key}" for key in ("a", "a/b", "b", "c", "d", "é"))
+CLIENTS: Final = 4
+
+Work = Callable[[LogService], Awaitable[None]]
+
+
+class Outcome(msgspec.Struct, frozen=True):
+    """What a seed has shown, and how often each kind of answer, fault and background work occurred."""
+
+    seed: int
+    found: list[str]
+    counts: dict[str, int]
+
+
+def simulate(seed: int, places: RunPlaces) -> Outcome:
+    """Carry out a run, and write its directory. The same seed gives the same run."""
+    quiet_logs()
+    loop = SimLoop(DURATION_S + 3 * RECOVERY_S)
+    world = World(loop, seed)
+    with no_collection():
+        try:
+            loop.run_until_complete(_Run(world).carry_out())
+        except Stuck as error:
+            world.truth.problems.append(str(error))
+        problems, events = [*world.truth.problems, *loop.errors], b"".join(world.events)
+        for owner in world.owners:
+            owner.forget()
+        loop.let_go()
+    places.make()
+    (places.root / "log.ndjson").write_bytes(events)
+    described = {"manifest": MANIFEST, "seed": seed, "traces_only": True, "problems": problems[:20]}
+    places.run.write_bytes(msgspec.json.encode(described))
+    return Outcome(seed, problems[:20], dict(world.counts))
+
+
+class _Body:
+    def __init__(self, content: bytes) -> None:
+        self.size_bytes: int | None = len(content)
+        self._pieces = [content]
+
+    async def read(self) -> bytes:
+        return self._pieces.pop() if self._pieces else b""
+
+
+class _Run:
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self._truth = world.truth
+        self._chance = world.chance
+        self._write_ids = itertools.count(1)
+        self._failed: list[str] = []
+
+    async def carry_out(self) -> None:
+        world = self._world
+        for name in NODES:
+            world.start(name)
+        of_nodes = (world.kill, world.power_cut, world.disk_lost, world.bit_rot, world.disk_full, world.pause)
+        await asyncio.gather(
+            *(self._client() for _ in range(CLIENTS)),
+            self._orchestrate(),
+            self._strike((*of_nodes, world.pause, world.log_trimmed_early)),
+            self._strike((world.log_partitioned, world.log_loses_answers, world.log_restarted)),
+            self._strike((world.archive_down, world.archive_slow, world.archive_loses_answers)),
+        )
+        if not self._truth.problems:
+            await self._end()
+        for name in NODES:
+            world.stop(name)
+
+    async def _goes_on(self, after_s: float) -> bool:
+        await asyncio.sleep(after_s)
+        for name, (_, service) in self._world.nodes.items():
+            purged, hwm = service.tier.hot.state.purged, self._truth.manifest.hwm
+            self._truth.require(purged <= hwm, f"{name} has purged up to {purged}, above the HWM {hwm}")
+        return self._world.loop.time() < DURATION_S and not self._truth.problems
+
+    async def _strike(self, faults: Sequence[Callable[[str], Awaitable[None]]]) -> None:
+        rest_s = self._chance.choice((3.0, 12.0))
+        while await self._goes_on(self._chance.uniform(0, rest_s)):
+            fault = self._chance.choice(faults)
+            self._world.counts[f"× {fault.__name__}"] += 1
+            await fault(self._chance.choice(NODES))
+
+    async def _orchestrate(self) -> None:
+        """Hold the LWM somewhere behind the clients, unless the shippers raise it."""
+        while not self._world.settings.releases and await self._goes_on(self._chance.random()):
+            applied = max(service.tier.hot.state.applied for _, service in self._world.nodes.values())
+            await self._world.release(max(0, applied - self._chance.randrange(5)))
+            self._truth.check_marks(await self._world.shared.marks())
+
+    async def _client(self) -> None:
+        works: dict[str, Work] = {
+            "writes": self._write,
+            "reads": self._read,
+            "reads of the past": self._read_past,
+            "restores": self._restore,
+            "rehydrations": self._rehydrate,
+        }
+        while await self._goes_on(0.6 * self._chance.random() ** 2):
+            name = self._chance.choices(list(works), (20, 8, 8, 1, 1))[0]
+            if await self._at(self._chance.choice(NODES), works[name]):
+                self._world.counts[name] += 1
+
+    async def _at(self, name: str, work: Work, patience_s: float = PATIENCE_S) -> bool:
+        """Do this on a node; False if it fails as it may."""
+        if name not in self._world.nodes:
+            return False
+        owner, service = self._world.nodes[name]
+
+        async def attempt() -> None:
+            async with asyncio.timeout(patience_s):
+                await work(service)
+
+        task = self._world.shared.outside(attempt(), owner)
+        ended = asyncio.Event()
+        task.add_done_callback(lambda _: ended.set())
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(ended.wait(), 2 * patience_s)
+        if not task.done() or (error := task.exception()) is None:
+            return task.done()
+        is_excused = isinstance(error, LogGap) and self._truth.trimmed_by_hand > 0
+        is_fault = isinstance(error, BadBytes | ArchiveCorrupted | LogGap) and not is_excused
+        self._truth.require(isinstance(error, AmberioError | TimeoutError) and not is_fault, f"{name}: {error!r}")
+        return False
+
+    async def _end(self) -> None:
+        world, truth = self._world, self._truth
+        await asyncio.sleep(3 * PATIENCE_S)  # for requests that are still on their way
+        await self._insist("catch up", NODES[0], self._read)
+        await world.release(truth.last)
+        for _ in range(int(RECOVERY_S)):
+            await asyncio.sleep(1.0)
+            if (marks := await world.shared.marks()).trimmed == marks.last:
+                break
+        truth.require(marks.trimmed == marks.last, f"the lag does not end: {marks}")
+        for write_id in self._failed:
+            truth.require(not truth.has(write_id), f"the write {write_id} was reported as failed, but took effect")
+        for name in NODES:
+            world.stop(name, erase=True)
+            world.start(name)
+        for name in NODES:
+            await self._insist("read back", name, self._read_back)
+        world.counts["expiries"] += bool(truth.manifest.floor)
+        world.counts["terms"] += marks.term
+
+    async def _insist(self, what: str, name: str, work: Work) -> None:
+        until_s = self._world.loop.time() + RECOVERY_S
+        while not await self._at(name, work, RECOVERY_S / 4) and not self._truth.problems:
+            await asyncio.sleep(1.0)
+            self._truth.require(self._world.loop.time() < until_s, f"{name} cannot {what}, though all is healed")
+
+    async def _write(self, service: LogService) -> None:
+        chance, truth, write_id = self._chance, self._truth, f"w{next(self._write_ids)}"
+        path, owed = chance.choice(PATHS), truth.answered
+        known = truth.objects(owed).get(path)
+        condition = chance.choice((NO_CONDITION, Condition("etag_is", known.etag) if known else Condition("absent")))
+        if chance.random() < 0.3:
+            change = Change("delete", write_id, version=chance.choice(known.version_ids) if known else 0)
+        else:
+            content = chance.randbytes(chance.choice((20, 20, 900)))
+            stored = await service.objects.store(_Body(content), 100)
+            etag, is_versioned = hashlib.sha256(content).hexdigest()[:16], chance.random() < 0.15
+            change = Change("put", write_id, condition, etag, len(content), "", 0, stored.body, stored.parts)
+            change = msgspec.structs.replace(change, versioned=is_versioned)
+        try:
+            seq, result = await service.objects.change(path, change)
+        except AmberioError as error:
+            self._failed += [] if isinstance(error, OutcomeUnknown) else [write_id]
+            raise
+        self._told(seq, owed)
+        found = truth.objects(seq - (result.outcome == "applied")).get(path)
+        truth.require(apply(change, found).outcome == result.outcome, f"{write_id} is {result.outcome} at {seq}")
+        truth.require(truth.has(write_id) == (result.outcome == "applied"), f"{write_id} is not {result.outcome}")
+
+    async def _read(self, service: LogService) -> None:
+        owed = self._truth.answered
+        if service.is_follower and self._chance.random() < 0.5:
+            at = await service.tier.at_least(owed, service.tier.settings.follower_lag_s)
+            self._truth.require(at >= owed, f"a follower answers at {at}, and was asked for {owed}")
+        else:
+            self._told(at := await service.tier.now(), owed)
+        await self._compare(service, at)
+
+    async def _read_past(self, service: LogService) -> None:
+        at = self._chance.randint(max(0, self._truth.manifest.floor - 5), self._truth.answered)
+        await service.tier.at_least(at)
+        await self._compare(service, at)
+
+    async def _restore(self, service: LogService) -> None:
+        """One path; if nobody has written beside it, that must be as it was."""
+        truth, path = self._truth, self._chance.choice(PATHS[2:])
+        at, before = self._chance.randint(min(truth.manifest.floor, truth.answered), truth.answered), truth.last
+        try:
+            await service.objects.restore(path, at, None, is_dry_run=False)
+        except BadBytes:
+            if at >= truth.manifest.floor:
+                raise
+            return
+        states = [_versions(truth.objects(seq).get(path)) for seq in range(min(before, truth.answered), truth.last + 1)]
+        truth.require(_versions(truth.objects(at).get(path)) in states, f"{path} was not restored to {at}")
+
+    async def _rehydrate(self, service: LogService) -> None:
+        await service.objects.rehydrate("bucket/", None)
+
+    async def _read_back(self, service: LogService) -> None:
+        report = await service.drill.run()
+        self._truth.require(not report.problems, f"the drill fails: {report.problems}")
+        await self._compare(service, await service.tier.now(), PATHS)
+
+    async def _compare(self, service: LogService, at: int, paths: Sequence[str] = ()) -> None:
+        """Read and list at a sequence number. Only what the floor has passed may be refused."""
+        objects, expected = service.objects, self._truth.objects(at)
+        try:
+            for path in paths or (self._chance.choice(PATHS),):
+                head = await objects.head(path, at)
+                self._truth.require(_versions(head) == _versions(expected.get(path)), f"{path} is wrong at {at}")
+                if head is not None and head.parts:
+                    content = b"".join([piece async for piece in objects.body(head, 0, head.size_bytes)])
+                    self._truth.require(
+                        hashlib.sha256(content).hexdigest()[:16] == head.etag, f"{path} has other bytes"
+                    )
+            if paths or self._chance.random() < 0.3:
+                listed = objects.heads(self._chance.choice(("", "bucket/")), None, at, self._chance.choice((2, 99)))
+                found = [(path, head) async for path, head in listed if head.version_ids]
+                self._truth.require(found == list(expected.items()), f"the list is wrong at {at}")
+        except (HistoryExpired, BadBytes):
+            if at >= self._truth.manifest.floor:
+                raise BadBytes(f"what was there at {at} is gone, though the floor is lower") from None
+
+    def _told(self, seq: int, owed: int) -> None:
+        self._truth.require(seq >= owed, f"an answer at {seq} came after one at {owed}")
+        self._truth.answered = max(seq, self._truth.answered)
+
+
+def _versions(head: Head | None) -> object:
+    return head.versions if head else ()

@@ -1,0 +1,197 @@
+"""Three nodes, a log behind an unreliable network, an archive, and the faults of them all."""
+
+import asyncio
+import random
+from collections import Counter
+from collections.abc import Callable
+from typing import Final
+
+from impl.archive.remote import RemoteArchive
+from impl.archive.retries import Limits
+from impl.logtier.cold import manifest as manifests
+from impl.logtier.service import LogService
+from impl.logtier.settings import LogSettings, WalSettings
+from impl.logtier.tier import Sizes, Surroundings
+from impl.logtier.trace import Trace
+from tracegen.backends.sim.loop import Owner, SimLoop
+from tracegen.systems.amberio.sim.archive import Faults, SimBucket
+from tracegen.systems.amberio.sim.environment import SimClock, SimRandom
+from tracegen.systems.amberio.targets.crash.memory_files import MemoryFiles
+from tracegen.systems.amberio.targets.log_tier.shared_log import Link, SharedLog
+from tracegen.systems.amberio.targets.log_tier.truth import Truth
+
+NODES: Final = ("n1", "n2", "n3")
+RETENTION_S: Final = 14.0
+"""Longer than any write can take here, as the tier requires."""
+HOLD_S_MAX: Final = 4.0
+
+
+class World:
+    """Each fault is a method that strikes a node, if it needs one, holds, and heals."""
+
+    def __init__(self, loop: SimLoop, seed: int) -> None:
+        self.loop = loop
+        self.chance = chance = random.Random(f"{seed}/log-tier")
+        self.truth = Truth()
+        self.events: list[bytes] = []
+        self.counts: Counter[str] = Counter()
+        self.nodes: dict[str, tuple[Owner, LogService]] = {}
+        self.owners: list[Owner] = []
+        self.bucket = SimBucket(loop, chance, NODES)
+        self.bucket.on_change = self._check_archive
+        self._clock = SimClock(loop)
+        self.shared = shared = SharedLog(loop, chance)
+        shared.on_append, shared.on_trim = self.truth.appended, self.truth.check_marks
+        self._disks = {name: MemoryFiles() for name in NODES}
+        pick = chance.choice
+        self.settings = LogSettings(
+            timeout_s=1.0,
+            bytes_max=pick((15_000, 10**6)),
+            followers=pick(((), ("n3",))),
+            follower_lag_s=1.0,
+            releases=chance.random() < 0.7,
+            lease_s=pick((0.6, 2.0)),
+            ship_every_s=pick((0.25, 1.5)),
+            segment_bytes=pick((500, 3000)),
+            trim_after_s=pick((0.1, 4.0)),
+            fanout=pick((2, 4)),
+            retention_s=pick((RETENTION_S, RETENTION_S, 1e6)),
+            drill_every_s=7.0,
+            hot_bytes=pick((1000, 5000, 20_000)),
+            pool_bytes=pick((2048, 10**5)),
+            wal=WalSettings(pick(("none", "fsync")), pick((2000, 20_000))),
+        )
+        self._sizes = Sizes(1024, 2, pick((300, 4000)), pick((0, 10**5)), pick((1000, 10**5)), part_bytes=400)
+        loop.latency = lambda owner: 0.0 if owner is None else 0.02 * chance.random() ** 6
+
+    def start(self, name: str) -> None:
+        archive = RemoteArchive(
+            self.bucket.access(name), Limits(attempt_s=2, pause_max_s=2), self._clock, self._random()
+        )
+        around = Surroundings(
+            Link(self.shared, name),
+            archive,
+            "",
+            self._disks[name],
+            self._clock,
+            self._random(),
+            Trace(self.events.append, name),
+            self._sizes,
+        )
+        owner, service = self.nodes[name] = self.loop.new_owner(name), LogService(name, self.settings, around, 10**6)
+
+        self.owners.append(owner)
+
+        async def begin() -> None:
+            for task in service.tasks:
+                task.start()
+
+        self.shared.outside(begin(), owner)
+
+    def stop(self, name: str, *, erase: bool = False) -> None:
+        owner, service = self.nodes.pop(name)
+        self.loop.kill(owner)
+        meter = service.tier.meter
+        self.counts.update(segments=meter.shipped_segments, compactions=meter.compactions, rebuilds=meter.rebuilds)
+        self.counts["reads of the archive"] += meter.cold_reads
+        self.truth.require(not meter.drill_problems or self.truth.trimmed_by_hand > 0, f"a drill of {name} has failed")
+        if erase:
+            self._disks[name] = MemoryFiles()
+
+    async def release(self, seq: int) -> None:
+        """Raise the LWM as an orchestrator would, to an entry that a node has applied."""
+        Trace(self.events.append, NODES[0]).emit("Release", seq=seq)
+        await self.shared.outside(self.shared.log.release(seq))
+
+    # -- faults of nodes, one at a time
+
+    async def kill(self, name: str) -> None:
+        await self._down(name)
+
+    async def power_cut(self, name: str) -> None:
+        await self._down(name, lambda disk: disk.after_power_cut(self.chance))
+
+    async def disk_lost(self, name: str) -> None:
+        await self._down(name, lambda disk: MemoryFiles())
+
+    async def bit_rot(self, name: str) -> None:
+        self._disks[name].rot(self.chance)
+        await self._down(name)
+
+    async def disk_full(self, name: str) -> None:
+        self._disks[name].is_full = True
+        await self._hold()
+        self._disks[name].is_full = False
+
+    async def pause(self, name: str) -> None:
+        """The shipper, if there is one: it comes back with an old term, in the middle of its work."""
+        shippers = [each for each, (_, service) in self.nodes.items() if service.shipper.writer is not None]
+        owner = self.nodes[(*shippers, name)[0]][0]
+        self.loop.pause(owner)
+        await self._hold()
+        self.loop.resume(owner)
+
+    async def log_trimmed_early(self, name: str) -> None:
+        """The others must ship what only they have now, and this node must refuse the gap until they have."""
+        for each in NODES:  # what a node holds must be durable, and so free of rot
+            self.stop(each, erase=each == name)
+            if each != name:
+                self.start(each)
+        self.bucket.cut_off = set(NODES)
+        await self._hold()
+        seq = min(service.tier.hot.state.applied for _, service in self.nodes.values())
+        self.truth.trimmed_by_hand = max(seq, self.truth.trimmed_by_hand)
+        await self.release(seq)
+        await self.shared.outside(self.shared.log.trim(seq))
+        self.start(name)
+        self.bucket.cut_off = set(NODES) - {name}
+        await self._hold()
+        self.bucket.cut_off = set()
+        while self.truth.manifest.hwm < seq:
+            await self._hold()
+
+    # -- faults of the log and the archive
+
+    async def log_partitioned(self, name: str) -> None:
+        self.shared.cut_off = set(self.chance.choice(((name,), NODES)))
+        await self._hold()
+        self.shared.cut_off = set()
+
+    async def log_loses_answers(self, name: str) -> None:
+        self.shared.loss = 0.3
+        await self._hold()
+        self.shared.loss = 0.0
+
+    async def log_restarted(self, name: str) -> None:
+        self.truth.require(self.shared.cut_power() >= self.truth.last, "the log has lost entries")
+
+    async def archive_down(self, name: str) -> None:
+        await self._archive(Faults(outage=self.chance.choice(("refuses", "silent"))))
+
+    async def archive_slow(self, name: str) -> None:
+        await self._archive(Faults(slow_s=3.0))
+
+    async def archive_loses_answers(self, name: str) -> None:
+        await self._archive(Faults(lose=0.3, fail=0.4))
+
+    async def _archive(self, faults: Faults) -> None:
+        self.bucket.faults = faults
+        await self._hold()
+        self.bucket.faults = Faults()
+
+    async def _down(self, name: str, leaves: Callable[[MemoryFiles], MemoryFiles] = lambda disk: disk) -> None:
+        self.stop(name)
+        self._disks[name] = leaves(self._disks[name])
+        await self._hold()
+        self.start(name)
+
+    async def _hold(self) -> None:
+        await asyncio.sleep(self.chance.uniform(0.1, HOLD_S_MAX))
+
+    def _random(self) -> SimRandom:
+        return SimRandom(self.chance)
+
+    def _check_archive(self) -> None:
+        stored = self.bucket.objects()
+        if manifests.KEY in stored:
+            self.truth.check_archive(manifests.decode(stored[manifests.KEY][1]), stored)

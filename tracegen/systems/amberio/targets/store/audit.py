@@ -1,0 +1,156 @@
+"""Compares all that a store at rest says of its registers with the model."""
+
+import random
+from collections.abc import Awaitable
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, cast
+
+import apsw
+
+from impl.errors import AmberioError, DiskFailed, NotReady
+from impl.model import Register
+from impl.storage.digests import digest_of
+from impl.storage.listing import deletion_of
+from impl.storage.memory import ENTRY_BYTES, Memory, MemoryDisk
+from impl.storage.sqlite.database import WAL_PAGES_MAX
+from impl.storage.sqlite.engine import Sqlite
+from impl.storage.sqlite.pages import PAGE_BYTES
+from tracegen.backends.sim.vfs import SimDisk
+from tracegen.systems.amberio.sim.inside import Row
+from tracegen.systems.amberio.sim.query_audit import QueryAudit
+from tracegen.systems.amberio.sim.space import TOTAL_BYTES
+from tracegen.systems.amberio.targets.store.machine import Process
+from tracegen.systems.amberio.targets.store.model import PATHS, TIERED, Floor
+
+SHORT_LOG_PAGES: Final = TOTAL_BYTES // 32 // PAGE_BYTES
+"""A quarter of the reserve, which is an eighth of the disk."""
+
+
+async def audit(process: Process, cache_bytes: int, chance: random.Random) -> None:
+    """No row may be rotten. Disks that are out of service must refuse, and the others go on."""
+    model, is_whole = process.model, len(process.serving) == len(process.each)
+    rows = {path: row for path, row in model.rows.items() if process.directory_of(path) in process.serving}
+    queries = _queries(process, rows, chance)
+    fresh = await queries.fresh_deletions()
+    deleted = {(path, row.accepted) for path, row in rows.items() if deletion_of(row)}
+    is_right = deleted - model.perhaps_agreed <= set(fresh.items()) <= deleted - model.agreed
+    model.expect(is_right, f"{fresh} are fresh, of the deletions {sorted(deleted)}; agreed: {deleted & model.agreed}")
+    async for query, found, owed in queries.all(fresh) if is_whole else queries.of_disks_in_service():
+        model.expect_equal(query, found, owed)
+    _audit_totals(process, rows, cache_bytes)
+    _audit_floors(process)
+    _audit_memory(process)
+    await _audit_health(process)
+    if is_whole and not process.each[process.serving[0]].is_only_copy:
+        last = {store.disk: len(process.trace.durable[store.disk]) for store in process.each.values()}
+        model.expect_equal(
+            "the last events that a scan includes", dict((await process.store.scan("", None, 1)).as_of), last
+        )
+    model.counts["audits"] += 1
+
+
+async def audit_beside_rot(process: Process, chance: random.Random) -> None:
+    """A page that lacks a path says that there is none, so it is complete or refused. The only copy lists the rest."""
+    model, is_only_copy = process.model, process.each[process.serving[0]].is_only_copy
+    queries = _queries(process, model.rows, chance)
+    fresh = await queries.fresh_deletions()
+    for answers in (queries.scans(fresh, model.rotten if is_only_copy else ()), queries.lookups()):
+        try:
+            async for query, found, owed in answers:
+                model.expect_equal(f"{query}, beside rotten rows", found, owed)
+        except NotReady as error:
+            process.explain(error)
+    if is_only_copy:
+        await process.store.scan("", None, len(PATHS))
+
+
+def audit_log(process: Process, disk: SimDisk, directory: Path, *, is_short: bool) -> None:
+    """Call it when the store has been idle for a while."""
+    engine = process.each[directory].engine
+    if isinstance(engine, Sqlite):
+        pages, copied = engine.connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_NOOP)
+        pages_max = min(disk.log_pages_max or WAL_PAGES_MAX, SHORT_LOG_PAGES if is_short else WAL_PAGES_MAX)
+        process.model.expect(pages - copied <= pages_max, f"{pages - copied} pages of the log are not copied back")
+    else:
+        process.model.expect(not any(disk.files("/files/journal/")), "the journal of an idle disk is not empty")
+
+
+def _queries(process: Process, rows: dict[str, Register], chance: random.Random) -> QueryAudit:
+    return QueryAudit(process.store, [Row(path, process.model.slot_of(path), rows[path]) for path in rows], chance)
+
+
+def _audit_totals(process: Process, rows: dict[str, Register], cache_bytes: int) -> None:
+    model, store = process.model, process.store
+    digests = {
+        slot: digest_of(
+            (path, row.accepted) for path, row in rows.items() if row.accepted and model.slot_of(path) == slot
+        )
+        for slot in range(model.total_slots)
+    }
+    model.expect_equal("the digests of slots", store.digests.all(), {slot: at for slot, at in digests.items() if at})
+    heads = [row.head for path, row in model.rows.items() if row.waits_for_archive(path.startswith(TIERED))]
+    refused = sum(row.set_aside is not None for row in model.rows.values())
+    owed = len(heads), sum(head.size_bytes for head in heads if head), refused
+    backlog = store.backlog
+    if not process.failing:  # a rotten row on a disk that fails may never be counted again
+        model.expect_equal("the backlog", (backlog.registers, backlog.size_bytes, backlog.set_aside), owed)
+    model.expect(backlog.grew.is_set() or not heads, "registers wait for the archive, and the shipper is not woken")
+    model.expect(not any(map(store.is_changing, PATHS)), "a register is changing in a store at rest")
+    for directory in process.serving:
+        each = process.each[directory]
+        model.expect_equal("what is queued at rest", each.queued, (0, 0))
+        cached = [row for path in PATHS if (row := each.cached(path)) is not None]
+        least_bytes = sum(len(row.head.body or b"") for row in cached if row.head)
+        entries, size_bytes = each.cache_size
+        is_right = least_bytes <= size_bytes and (size_bytes <= cache_bytes or entries == 1) and entries == len(cached)
+        model.expect(is_right, f"the cache counts {entries} entries of {size_bytes} bytes, and may have {cache_bytes}")
+
+
+def _audit_memory(process: Process) -> None:
+    """The budget of the engine `memory` counts what is kept and what is reserved, and nothing else."""
+    if not isinstance(process.bodies, MemoryDisk):
+        return
+    sizes = [len(content) for files in process.bodies._directories.values() for content in files.values()]
+    for backend in (cast(Memory, each.engine)._backend for each in process.each.values()):
+        sizes += [len(key) + len(backend.get(key) or b"") for key in backend.all_keys()]
+    counted_bytes = process.budget.total_bytes() - process.budget.free_bytes() - process.budget._reserved_bytes
+    process.model.expect_equal("the bytes in memory", counted_bytes, sum(sizes) + ENTRY_BYTES * len(sizes))
+
+
+def _audit_floors(process: Process) -> None:
+    model = process.model
+    slots = [slot for slot, directory in enumerate(process.directories) if directory in process.serving]
+    model.expect_equal(
+        "the slots that are behind", process.store.behind.intersection(slots), model.behind.intersection(slots)
+    )
+    for slot in slots:
+        floor = Floor.of(dict(process.store.floors([slot])).get(slot, Register()))
+        least, most = model.least_floors[slot], model.most_floors[slot]
+        model.expect(floor.covers(least) and most.covers(floor), f"slot {slot} has {floor}, not from {least} to {most}")
+
+
+async def _audit_health(process: Process) -> None:
+    model, store = process.model, process.store
+    out = process.each.keys() - set(process.serving)
+    model.expect(out <= process.failing, "a disk is out of service that no fault has struck")
+    model.expect(not store.failed.is_set(), "the store has given up, though a disk is in service")
+    for path in PATHS:
+        is_out = process.directory_of(path) in out
+        model.expect_equal("whether a slot is served", store.is_serving(model.slot_of(path)), not is_out)
+        if is_out:
+            model.expect(store.cached(path) is None, f"{path!r} is served from the cache of a failed disk")
+            await expect_refused(process, store.read(path), f"a read of {path!r}")
+    if out:
+        await expect_refused(process, store.scan("", None, len(PATHS)), "a scan")
+        await expect_refused(process, store.known_page(range(model.total_slots), None, len(PATHS)), "a page of paths")
+
+
+async def expect_refused(process: Process, call: Awaitable[object], what: str) -> None:
+    """The call needs a disk that is out of service."""
+    try:
+        with suppress(DiskFailed):
+            await call
+            process.model.found.append(f"{what} is answered without a disk that it needs")
+    except AmberioError as error:
+        process.model.found.append(f"{what} needs a failed disk, and gets {error!r}")

@@ -1,0 +1,156 @@
+"""Rot in the rows of a running store, and disks on which a store must refuse to start."""
+
+import random
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, closing, suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from impl.errors import ConfigError, Damaged
+from impl.storage.engine import Loaded
+from impl.storage.engines import Opening, move_aside, open_engine
+from impl.storage.files import name_of
+from impl.storage.keyvalue.records import REGISTERS
+from impl.storage.layout import DATABASE
+from impl.storage.memory import Budget
+from impl.storage.sqlite.engine import Sqlite
+from tracegen.systems.amberio.sim.corruption import flipped, page_of
+from tracegen.systems.amberio.targets.store.machine import Machine, Process, Setup
+from tracegen.systems.amberio.targets.store.model import PATHS, Model
+
+COLUMNS: Final = ("head", "body", "checksum", "path_checksum", "body_checksum", "promised_round")
+COPIES: Final = ("summary", "summary_checksum", "entry_checksum")
+"""Columns that only save work: nothing is lost with them."""
+INDEXES: Final = ("objects", "fresh_deletions", "agreed", "markers", "unshipped", "unsettled", "set_aside")
+SMALL_TABLES: Final = ("node", "floors", "lives", "behind", "disks", "events")
+
+
+def rot_rows(machine: Machine, process: Process, chance: random.Random) -> None:
+    """Flip a bit in a few rows that are intact. Call it at rest."""
+    model = process.model
+    intact = [path for path in model.rows if path not in model.rotten]
+    for path in chance.sample(intact, min(len(intact), 3)):
+        directory = process.directory_of(path)
+        engine, disk = process.each[directory].engine, machine.disks[directory]
+        if isinstance(engine, Sqlite):
+            is_lost = _rot_column(engine, path, chance)
+        elif is_lost := disk.exists(name := f"{engine.place}/records/{name_of(REGISTERS + path)}"):
+            file = disk.open(name)
+            file.content[:], file.is_unreadable = flipped(bytes(file.content), chance), chance.random() < 0.3
+        if is_lost:
+            model.rotten.add(path)
+            model.agreed.discard((path, model.rows[path].accepted))
+            model.counts["rotten rows"] += 1
+
+
+def _rot_column(engine: Sqlite, path: str, chance: random.Random) -> bool:
+    """Is the register lost with it?"""
+    column = chance.choice(COLUMNS + COPIES)
+    ((found,),) = engine.connection.execute(f"SELECT {column} FROM registers WHERE path = ?", (path,))
+    if found:
+        rotten = found ^ 1 if isinstance(found, int) else flipped(found, chance)
+        engine.connection.execute(f"UPDATE registers SET {column} = ? WHERE path = ?", (rotten, path))
+    return bool(found) and column in COLUMNS
+
+
+def rot_page(machine: Machine, process: Process, chance: random.Random) -> None:
+    """The first page of an index rots, which loses nothing, or that of the registers. Call it at rest."""
+    model, directory = process.model, chance.choice(list(process.each))
+    if not isinstance(engine := process.each[directory].engine, Sqlite):
+        return
+    engine.free_space()  # the log may have the page, too
+    table = chance.choice(("registers", chance.choice(INDEXES)))
+    machine.disks[directory].rot_page(engine.place, page_of(engine.connection, table))
+    model.has_rotten_page = True
+    if table == "registers":
+        model.rotten |= {path for path in PATHS if process.directory_of(path) == directory}
+        model.agreed = {(path, ballot) for path, ballot in model.agreed if path not in model.rotten}
+    model.counts["rotten pages"] += 1
+
+
+def try_wrong_disks(machine: Machine, model: Model, chance: random.Random) -> None:
+    """With any of these configurations, slots would move, or go back in time. Call it between two incarnations."""
+    what, setup = chance.choice(list(_wrong_setups(machine)))
+    with suppress(ConfigError), ExitStack() as undo:
+        machine.join(setup, machine.open(setup, Budget(0), undo))
+        model.found.append(f"the store starts with {what}")
+    model.counts["wrong configurations"] += 1
+
+
+def _wrong_setups(machine: Machine) -> Iterator[tuple[str, Setup]]:
+    setup = machine.setup
+    first, *others = weights = dict(setup.weights)
+
+    def exchanging(directory: Path, other: Path) -> Setup:
+        return replace(setup, weights={other if at == directory else at: weight for at, weight in weights.items()})
+
+    yield "the disks of another node", replace(setup, node_id="n2")
+    yield "the disks of another engine", replace(setup, engine="files" if setup.engine == "sqlite" else "sqlite")
+    yield "a further disk", replace(setup, weights=weights | {machine.new_disk(): 1.0})
+    yield "another weight", replace(setup, weights=weights | {first: 3.0})
+    if others:
+        yield "a disk left out", replace(setup, weights={at: weights[at] for at in others})
+        yield "one disk twice", exchanging(first, machine.new_disk(like=others[0]))
+    if machine.retired is not None:
+        yield "a disk that was replaced", exchanging(machine.retired[1], machine.retired[0])
+
+
+def try_damaged_table(machine: Machine, model: Model, chance: random.Random) -> None:
+    """A page of one of SQLite's small tables rots, on a copy of a disk. Nobody knows then what is missing."""
+    directory, table = machine.new_disk(like=chance.choice(list(machine.setup.weights))), chance.choice(SMALL_TABLES)
+    setup, disk = Setup("sqlite", {directory: 1.0}), machine.disks[directory]
+    with closing(Sqlite(directory / DATABASE, vfs=disk.vfs)) as engine:
+        page = page_of(engine.connection, table)
+    disk.rot_page(engine.place, page)
+    with suppress(Damaged), ExitStack() as undo:
+        machine.open(setup, Budget(0), undo)
+        model.found.append(f"the store opens, though its table {table} has rotted")
+    _set_aside(machine, model, setup)
+
+
+def _set_aside(machine: Machine, model: Model, setup: Setup) -> None:
+    """What a node does with a damaged disk; it then begins as on an empty one."""
+    (directory,) = setup.weights
+    kept = move_aside(setup.engine, directory, "damaged", machine.disks[directory])
+    model.expect(any(machine.disks[directory].files(str(kept))), f"nothing is kept in {kept}")
+    with ExitStack() as undo:
+        is_empty = not machine.open(setup, Budget(0), undo)[directory].claim().is_used
+        model.expect(is_empty, "a disk is not empty after its data was set aside")
+    model.counts["damaged disks"] += 1
+
+
+def try_damaged_files(machine: Machine, model: Model, earlier: Mapping[str, bytes], chance: random.Random) -> None:
+    """A file of the engine `files` rots, vanishes, or goes back to its `earlier` content, on a copy of a disk.
+
+    The engine must then refuse to open, or have what it had, but for rows that it knows to be lost.
+    """
+    directory = chance.choice(list(machine.setup.weights))
+    files = dict(machine.disks[directory].files("/files/"))
+    journal = [name for name in sorted(files) if "/journal/" in name]
+    name = chance.choice(
+        [name for name in sorted(files) if name not in journal[-1:]]
+    )  # the last one may never have been
+    how, content = chance.choice(
+        [("rotten", flipped(files[name], chance)), ("missing", None), ("older", earlier.get(name, files[name]))]
+    )
+    whole, damaged = machine.new_disk(like=directory), machine.new_disk(like=directory)
+    file = Path(name.replace(str(directory), str(damaged)))
+    if content is None:
+        machine.disks[damaged].remove(file)
+    else:
+        machine.disks[damaged].write_durably(file, [content])
+    owed = _contents(machine, whole)
+    with suppress(Damaged):
+        found = _contents(machine, damaged)
+        lost = [key for key, value in found.items() if value is None]
+        model.expect(len(lost) <= 1, f"{lost} are lost with one file")
+        model.expect_equal(f"what is read when {name} is {how}", found, owed | dict.fromkeys(owed.keys() & lost))
+    _set_aside(machine, model, Setup("files", {damaged: 1.0}))
+
+
+def _contents(machine: Machine, directory: Path) -> dict[str, object]:
+    with closing(open_engine("files", directory, Opening(machine.disks[directory], Budget(0)))) as engine:
+        rows = engine.page("", len(PATHS), with_bodies=True)
+        registers = {row.path: row.register if isinstance(row, Loaded) else None for row in rows}
+        return {"its state": engine.state(), "its events": engine.events(), **registers}

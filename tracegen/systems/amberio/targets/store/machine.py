@@ -1,0 +1,254 @@
+"""The disks of one node, and how its store is started on them, as in `impl/node/startup/opening.py`."""
+
+import asyncio
+import random
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, asynccontextmanager, contextmanager
+from dataclasses import dataclass, field
+from itertools import count
+from pathlib import Path
+from typing import Final
+
+from impl.environment import Disk
+from impl.errors import AmberioError, DiskFailed, DiskFull, InternalError, NotReady, Overloaded
+from impl.protocol.marks import first_mark
+from impl.storage.disk_generations import FIRST, next_incarnation
+from impl.storage.disks import join
+from impl.storage.engine import Batch, DiskState, Engine
+from impl.storage.engines import Opening, open_engine
+from impl.storage.interface import Store
+from impl.storage.membership import Configured
+from impl.storage.memory import Budget, MemoryDisk
+from impl.storage.reserve import Reserve, Room
+from impl.storage.store import RegisterStore
+from tracegen.backends.sim.vfs import SimDisk
+from tracegen.systems.amberio.sim.disks import SimDisks
+from tracegen.systems.amberio.sim.space import SimSpace
+from tracegen.systems.amberio.targets.store.model import TIERED, Model
+from tracegen.systems.amberio.targets.store.trace import Trace
+
+NODE: Final = "n1"
+OTHERS: Final = ("n2", "n3")
+ENGINES: Final = ("sqlite", "sqlite", "sqlite", "files", "files", "memory")
+MEMORY_BYTES: Final = 4 * 1024 * 1024
+CACHE_BYTES: Final = (1, 8000, 1 << 20)
+
+
+class Killed(BaseException):
+    """The process ends between two commits of its start."""
+
+
+@dataclass(frozen=True)
+class Setup:
+    """What a node is configured with; `weights` has that of each data directory."""
+
+    engine: str
+    weights: Mapping[Path, float]
+    node_id: str = NODE
+
+
+@dataclass
+class Process:
+    """A started store. `directories` has that of each slot; the sets have the disks that a fault has struck."""
+
+    store: Store
+    each: dict[Path, RegisterStore]
+    directories: Sequence[Path]
+    trace: Trace
+    room: Room
+    budget: Budget
+    bodies: Disk
+    model: Model
+    may_shed: bool
+    full: set[Path] = field(default_factory=set)
+    failing: set[Path] = field(default_factory=set)
+
+    @property
+    def serving(self) -> list[Path]:
+        return [directory for directory, store in self.each.items() if self.store.health[store.disk]]
+
+    def directory_of(self, path: str) -> Path:
+        return self.directories[self.model.slot_of(path)]
+
+    def expect_kept(self, what: str, holds: Callable[[DiskState], bool], directories: Iterable[Path] = ()) -> None:
+        """Something was acknowledged just now, so these disks have it, or all. Those with faults are not asked."""
+        for directory in (at for at in directories or self.each if at not in self.full | self.failing):
+            self.model.expect(holds(self.each[directory].engine.state()), f"{what} is acknowledged, and not on a disk")
+
+    def explain(self, error: AmberioError, path: str | None = None) -> None:
+        """An error must come from a fault, and for a call about one path, from a fault of that path."""
+        disks = set(self.each) if path is None else {self.directory_of(path)}
+        causes: dict[type[AmberioError], object] = {
+            Overloaded: self.may_shed,
+            DiskFull: disks & self.full,
+            DiskFailed: disks & self.failing,
+            InternalError: disks & self.failing,
+            NotReady: self.model.rotten if path is None else path in self.model.rotten,
+        }
+        is_explained = any(isinstance(error, kind) and cause for kind, cause in causes.items())
+        self.model.expect(is_explained, f"no fault explains {error!r}")
+        self.model.counts[type(error).__name__] += 1
+
+    @asynccontextmanager
+    async def may_fail(self, path: str | None = None) -> AsyncIterator[None]:
+        """Swallows an error, which a fault must explain."""
+        try:
+            yield
+        except AmberioError as error:
+            self.explain(error, path)
+
+
+class Machine:
+    """The hardware, which outlives its processes. `retired` has the disk that was replaced last, and its successor."""
+
+    def __init__(self, chance: random.Random, model: Model, may_shed: bool) -> None:
+        self.disks: dict[Path, SimDisk] = {}
+        self.spaces: dict[Path, SimSpace] = {}
+        self.retired: tuple[Path, Path] | None = None
+        self.cache_bytes = chance.choice(CACHE_BYTES)
+        self.is_only_copy = chance.random() < 0.3
+        self._chance = chance
+        self._model = model
+        self._may_shed = may_shed
+        self._names = count(1)
+        self._slots: dict[Path, list[int]] = {}
+        self._empty: set[Path] = set()
+        self._traces: dict[int, Trace] = {}
+        self._life = self._restored = 0
+        engine = chance.choice(ENGINES)
+        disks = 1 if engine == "memory" else chance.randint(1, 3)
+        self.setup = Setup(engine, {self.new_disk(): chance.choice((1.0, 2.0)) for _ in range(disks)})
+
+    def new_disk(self, like: Path | None = None) -> Path:
+        """The directory of a further disk, which is empty, or has a copy of another."""
+        directory = Path(f"/simulated/disk-{next(self._names)}")
+        disk = self.disks[directory] = SimDisk(directory.name, self._chance)
+        disk.reuses_space = True
+        self.spaces[directory] = SimSpace(disk)
+        for name, content in self.disks[like].files() if like else ():
+            disk.write_durably(Path(name.replace(str(like), str(directory))), [content])
+        return directory
+
+    def replace(self, old: Collection[Path]) -> None:
+        """Put empty disks in the place of these."""
+        new = {directory: self.new_disk() for directory in old}
+        for directory in old:
+            self._model.lose(directory, self._slots.pop(directory))
+        self._empty = set(new.values())
+        self.retired = next(iter(new.items())) if self._slots else None
+        self.setup = Setup(self.setup.engine, {new.get(at, at): weight for at, weight in self.setup.weights.items()})
+
+    def shuffle(self) -> None:
+        """List the disks in another order."""
+        weights = list(self.setup.weights.items())
+        self.setup = Setup(self.setup.engine, dict(self._chance.sample(weights, len(weights))))
+
+    def open(self, setup: Setup, budget: Budget, undo: ExitStack) -> dict[Path, RegisterStore]:
+        """The store of each disk; `undo` abandons them. Raises AmberioError."""
+        each = {}
+        for directory in setup.weights:
+            engine = open_engine(setup.engine, directory, Opening(self.disks[directory], budget))
+            each[directory] = RegisterStore(
+                engine, self.cache_bytes, is_tiered=lambda path: path.startswith(TIERED), slot_of=self._model.slot_of
+            )
+            each[directory].is_only_copy = self.is_only_copy
+            undo.callback(each[directory].abandon)
+        return each
+
+    def join(self, setup: Setup, each: Mapping[Path, RegisterStore]) -> tuple[Store, Sequence[Path]]:
+        configured = [Configured(directory, weight) for directory, weight in setup.weights.items()]
+        return join(setup.node_id, configured, list(each.values()), self._model.total_slots)
+
+    def restore(self) -> None:
+        """Declare the disks restored, as `--restored` does."""
+        with ExitStack() as undo:
+            store, _ = self.join(self.setup, self.open(self.setup, Budget(0), undo))
+            self._life = self._restored = store.life + 1
+            store.be_restored(self._life)
+            self._model.expect(store.is_restored and store.life == self._life, "a restore does not begin a life")
+        for node in OTHERS:
+            self._model.numbers.forget(("life", node))
+            self._model.numbers.forget(("mark", node))
+        self._model.numbers.acknowledge(self.setup.weights, "mark", first_mark(self._life))
+
+    async def start(self, commits_max: int | None = None) -> Process:
+        """Raises AmberioError; Killed if the start needs more commits than this."""
+        budget, is_durable = Budget(MEMORY_BYTES), self.setup.engine != "memory"
+        if not is_durable and self._slots:
+            self._empty = set(self._slots)
+            self._model.lose(*self._slots.popitem())
+        space_at = self.spaces.__getitem__ if is_durable else lambda _: budget
+        reserves = {directory: Reserve(directory, space_at) for directory in self.setup.weights}
+        with ExitStack() as undo:
+            for reserve in reserves.values():
+                reserve.use()
+            each = self.open(self.setup, budget, undo)
+            with _killed_after(commits_max, [store.engine for store in each.values()]):
+                store, directories = self.join(self.setup, each)
+                self._begin_life(store, each, directories)
+                trace = self._begin_trace(store, each)
+            for directory, reserve in reserves.items():
+                each[directory].reserve = reserve
+            store.start(asyncio.get_running_loop(), trace)
+            undo.pop_all()
+        self._check_start(store, directories)
+        room = Room({each[directory].disk: reserve for directory, reserve in reserves.items()})
+        await room.look()
+        disks = SimDisks({directory: self.disks[directory] for directory in each}, self._chance)
+        bodies = disks if is_durable else MemoryDisk(budget)
+        full = {directory for directory in each if self.disks[directory].room_bytes is not None}
+        return Process(store, each, directories, trace, room, budget, bodies, self._model, self._may_shed, full)
+
+    def _begin_life(self, store: Store, each: Mapping[Path, RegisterStore], directories: Sequence[Path]) -> None:
+        if store.is_initialised:
+            return
+        lost = [slot for slot in range(len(directories)) if store.is_lost(slot)]
+        if not self._traces:
+            self._life, lost = FIRST, []
+        else:
+            self._model.expect(self._empty, "the store has forgotten its life")
+            self._life += 1
+        empty = [directory for directory, its in each.items() if not its.is_initialised]
+        store.initialise(self._life, lost)
+        self._model.numbers.acknowledge(empty, "mark", first_mark(self._life))
+
+    def _begin_trace(self, store: Store, each: Mapping[Path, RegisterStore]) -> Trace:
+        kept = {its.disk for directory, its in each.items() if directory in self._slots}
+        last, left = self._traces.get(store.counted), dict(store.events_left())
+        new = [event for disk in sorted(kept & left.keys()) if last for event in last.complete(disk, left[disk])]
+        self._model.restart(new)
+        store.begin()
+        self._model.in_doubt.clear()
+        least = next_incarnation(max(self._traces, default=0) if kept else 0, self._life)
+        self._model.expect(store.incarnation >= least, f"a start has the number {store.incarnation}, below {least}")
+        self._traces[store.incarnation] = Trace(store, self._model)
+        return self._traces[store.incarnation]
+
+    def _check_start(self, store: Store, directories: Sequence[Path]) -> None:
+        slots = {at: [slot for slot, its in enumerate(directories) if its == at] for at in self.setup.weights}
+        self._model.expect_equal("the slots of its disks", {at: slots[at] for at in self._slots}, self._slots)
+        self._model.expect_equal(
+            "its life", (store.life, store.is_restored), (self._life, self._life == self._restored)
+        )
+        self._model.expect(store.is_initialised, "a disk does not know the life that the node has begun")
+        self._slots, self._empty = slots, set()
+
+
+@contextmanager
+def _killed_after(commits: int | None, engines: Sequence[Engine]) -> Iterator[None]:
+    """The crash tests cut single commits short. Here a start ends between two, which may be on different disks."""
+    made = count()
+
+    def dying(commit: Callable[[Batch], float]) -> Callable[[Batch], float]:
+        def unless_killed(batch: Batch) -> float:
+            if next(made) == commits:
+                raise Killed
+            return commit(batch)
+
+        return unless_killed
+
+    for engine in engines:
+        vars(engine)["commit"] = dying(engine.commit)
+    yield
+    for engine in engines:
+        del vars(engine)["commit"]

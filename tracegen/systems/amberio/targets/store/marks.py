@@ -1,0 +1,77 @@
+"""When the high-water marks of a store's disks must rise (impl/storage/marks.py), and when they must not."""
+
+from collections import Counter
+from pathlib import Path
+
+from impl.storage.marks import known_marks
+from tracegen.systems.amberio.targets.store.machine import OTHERS, Process
+
+
+class Marks:
+    """Implements `face.Rising`. `rises` counts those of each disk."""
+
+    def __init__(self, process: Process) -> None:
+        self.rises: Counter[Path] = Counter()
+        self._process = process
+        self._model = process.model
+        self._directories = {store.disk: directory for directory, store in process.each.items()}
+        self._due: dict[Path, int] = {}
+        self._unmarked: set[Path] = set()
+        process.store.raise_marks(self)
+
+    def fall_due(self) -> None:
+        """Call it at rest."""
+        self._due = {self._directories[disk]: mark for disk, mark in self._process.store.marks.items()}
+
+    def is_due(self, disk: int) -> bool:
+        return self._directories[disk] in self._due
+
+    def has_risen(self, disk: int) -> None:
+        directory, mark = self._directories[disk], self._process.store.marks[disk]
+        self._model.expect(mark > self._due.pop(directory, 0), f"the mark of disk {disk} has not risen, as is reported")
+        self._model.numbers.acknowledge([directory], "mark", mark)
+        self._unmarked.discard(directory)
+        self.rises[directory] += 1
+
+    def committed(self, directory: Path, rises_before: int) -> None:
+        """A step is answered that began after so many rises."""
+        self._model.expect(directory not in self._due, "a step is answered before the mark has risen that was due")
+        if rises_before == self.rises[directory]:
+            self._unmarked.add(directory)
+
+    async def keep(self) -> None:
+        """A commit that no mark covers would be missing from an old copy of the disk unnoticed."""
+        numbers, process = self._model.numbers, self._process
+        owed = self._unmarked & self._due.keys()
+        known = {f"{node}/1": numbers.asked["mark", node] + 1 for node in OTHERS}
+        for node in OTHERS:
+            numbers.ask(("mark", node), known[f"{node}/1"])
+        async with process.may_fail():
+            await process.store.keep_marks(known)
+            for node in OTHERS:
+                numbers.acknowledge(process.serving, ("mark", node), known[f"{node}/1"])
+            process.expect_kept("the marks of others", lambda state: known_marks(state) == known)
+            is_late = owed & self._due.keys() & set(process.serving)
+            self._model.expect(not is_late, "the marks are kept, and one that was due after a commit has not risen")
+
+    async def stay_when_idle(self) -> None:
+        """Call it at rest: the marks rise at most once more."""
+        marks = []
+        for _ in range(2):
+            self.fall_due()
+            await self.keep()
+            marks.append(dict(self._process.store.marks))
+        self._model.expect_equal("the marks of idle disks", marks[1], marks[0])
+
+    def audit(self) -> None:
+        numbers, process = self._model.numbers, self._process
+        for disk, directory in self._directories.items():
+            mark, least = process.store.marks[disk], numbers.least([directory], "mark")
+            self._model.expect(mark >= least, f"the mark of disk {disk} has fallen from {least} to {mark}")
+            numbers.acknowledge([directory], "mark", mark)
+        for node in OTHERS:
+            mark, possible = (
+                process.store.known_marks.get(f"{node}/1", 0),
+                numbers.possible(process.each, ("mark", node)),
+            )
+            self._model.expect(mark in possible, f"it knows the mark {mark} of {node}, and not one in {possible}")

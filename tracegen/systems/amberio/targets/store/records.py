@@ -1,0 +1,161 @@
+"""Calls for what a store keeps beside registers: floors, lives, counters, ballot rounds, agreed deletions, imports."""
+
+import random
+from collections.abc import AsyncIterator, Hashable, Sequence
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Final
+
+from msgspec.structs import replace
+
+from impl.errors import AmberioError, InternalError
+from impl.model import NO_BALLOT, Register, vacant
+from impl.protocol import events
+from impl.storage.steps import encode_event
+from impl.storage.workers import ROUNDS
+from tracegen.systems.amberio.targets.store.machine import OTHERS, Process
+from tracegen.systems.amberio.targets.store.model import PATHS
+from tracegen.systems.amberio.targets.store.registers import Registers
+
+COUNTER: Final = "a counter"
+IMPORTED: Final = tuple((path, etag, part) for path in PATHS[::7] for etag, part in (("e", 0), ("e", 1), ("e/%", 0)))
+
+
+def digest_of(imported: tuple[str, str, int]) -> str:
+    """What stands for the digest of a part of an imported body."""
+    return f"{IMPORTED.index(imported):064x}"
+
+
+class Records:
+    """The calls of one incarnation."""
+
+    def __init__(self, process: Process, registers: Registers, chance: random.Random) -> None:
+        self._process = process
+        self._store = process.store
+        self._model = process.model
+        self._registers = registers
+        self._chance = chance
+        self._catching_up: set[int] = set()
+        self._rounds: set[int] = set()
+
+    async def raise_floors(self) -> None:
+        floors, before = self._floors(range(self._model.total_slots)), list(self._registers.pending)
+        async with self._process.may_fail():
+            await self._store.raise_floors(floors)
+            self._model.raise_floors(floors)
+            self._registers.expect_answered([job for job in before if self._is_beside(job.directory, floors)], "a rise")
+
+    async def catch_up(self) -> None:
+        """Each disk commits its own event, for its own slots."""
+        floors = self._floors(sorted(self._model.behind - self._catching_up))
+        if not floors:
+            return
+        read = str(self._model.new_ballot())
+        back = events.Back(slots=tuple(sorted(floors)), total_slots=self._model.total_slots, read=read, counted=())
+        shares = {}
+        for directory in {self._process.directories[slot] for slot in floors}:
+            share = {slot: floors[slot] for slot in sorted(floors) if self._process.directories[slot] == directory}
+            shares[encode_event(replace(back, slots=tuple(share)))] = share
+        self._model.in_doubt |= shares
+        self._catching_up |= floors.keys()
+        failure: AmberioError | None = None
+        try:
+            await self._store.caught_up(floors, back)
+        except AmberioError as error:
+            self._process.explain(failure := error)
+        self._catching_up -= floors.keys()
+        for event in shares.keys() & self._model.in_doubt.keys():
+            self._model.expect(failure, f"slots catch up, and {event!r} is not traced")
+            if not isinstance(failure, InternalError):
+                del self._model.in_doubt[event]
+
+    async def remember(self) -> None:
+        value = self._model.numbers.asked[COUNTER] + 1
+        async with self._keeping(COUNTER, value):
+            await self._store.remember(COUNTER, value)
+            self._process.expect_kept("a counter", lambda state: state.number(COUNTER) == value)
+
+    async def learn(self) -> None:
+        """Sometimes of a life that is over."""
+        node = self._chance.choice(OTHERS)
+        life = self._chance.randint(1, self._model.numbers.asked["life", node] + 2)
+        async with self._keeping(("life", node), life):
+            await self._store.learn(node, life)
+            self._process.expect_kept("a life", lambda state: state.lives.get(node, 0) >= life)
+
+    async def import_part(self) -> None:
+        imported = self._chance.choice(IMPORTED)
+        self._model.numbers.ask(imported, 1)
+        async with self._process.may_fail(imported[0]):
+            await self._store.keep_imported_part(*imported, digest_of(imported))
+            self._model.numbers.acknowledge([self._process.directory_of(imported[0])], imported, 1)
+
+    async def reserve_rounds(self) -> None:
+        """Disks that a fault has struck need not have recorded them."""
+        numbers, process, count = self._model.numbers, self._process, self._chance.randint(1, 3)
+        least = numbers.least(process.each, "rounds")
+        try:
+            first = await self._store.reserve_rounds(count)
+        except AmberioError as error:
+            process.explain(error)
+            self._model.expect(process.each.keys() <= process.full | process.failing, "a sound disk gives no rounds")
+            return
+        rounds = range(first, first + count)
+        self._model.expect(
+            first > least and self._rounds.isdisjoint(rounds), f"the rounds {rounds} are given out again"
+        )
+        self._rounds.update(rounds)
+        process.expect_kept("a block of rounds", lambda state: state.number(ROUNDS) >= rounds[-1])
+        sound = process.each.keys() - process.full - process.failing
+        numbers.acknowledge(process.each if len(process.each) == 1 else sound, "rounds", rounds[-1])
+
+    async def agree(self) -> None:
+        """On what is accepted, be it a deletion or not, or on something before it."""
+        model, agreed = self._model, []
+        for path in self._chance.sample(PATHS, len(PATHS) // 2):
+            if (row := self._chance.choice(model.history[path][-2:] + model.history[path][-1:])) is not None:
+                agreed.append((path, row.accepted))
+        model.perhaps_agreed.update(agreed)
+        intact = [each for each in agreed if each[0] not in model.rotten]
+        async with self._process.may_fail():
+            await self._store.agree_on_deletions(agreed)
+            model.agreed.update(each for each in intact if self._process.directory_of(each[0]) in self._process.serving)
+
+    async def audit(self) -> None:
+        """Call it at rest."""
+        store, model, serving = self._store, self._model, self._process.serving
+        found: dict[Hashable, int] = {("life", node): store.lives.get(node, 0) for node in OTHERS}
+        found[COUNTER] = await store.recall(COUNTER)
+        kept = []
+        for imported in (each for each in IMPORTED if self._process.directory_of(each[0]) in serving):
+            digest = await store.imported_part(*imported)
+            model.expect(digest in (None, digest_of(imported)), f"the imported part {imported} has another's digest")
+            found[imported] = int(digest is not None)
+            kept += [(imported[0], digest)] if digest else []
+        for key, value in found.items():
+            possible = model.numbers.possible(serving, key)
+            model.expect(value in possible, f"it has {value} for {key}, which is not in {possible}")
+        asked = [digest for _, digest in kept[::2]]
+        model.expect_equal(
+            "the imported parts among some", sorted(await store.imported_among(asked)), sorted(kept[::2])
+        )
+
+    @asynccontextmanager
+    async def _keeping(self, key: Hashable, value: int) -> AsyncIterator[None]:
+        self._model.numbers.ask(key, value)
+        async with self._process.may_fail():
+            yield
+            self._model.numbers.acknowledge(self._process.serving, key, value)
+
+    def _floors(self, slots: Sequence[int]) -> dict[int, Register]:
+        """For some of these slots; the promise or the generation may be below the present one."""
+        floors = {}
+        for slot in self._chance.sample(slots, min(len(slots), 2)):
+            ballot = self._model.new_ballot()
+            promised = replace(ballot, round=self._chance.choice((1, ballot.round, ballot.round)))
+            floors[slot] = Register(promised, NO_BALLOT, vacant(self._chance.randint(0, ballot.round)))
+        self._model.ask_floors(floors)
+        return floors
+
+    def _is_beside(self, directory: Path, floors: dict[int, Register]) -> bool:
+        return any(self._process.directories[slot] == directory for slot in floors)

@@ -1,0 +1,150 @@
+"""Steps and reads of single registers, many at a time, and what the store promises about their order."""
+
+import asyncio
+import random
+from functools import partial
+
+from impl.errors import AmberioError, InternalError, InvalidArgument
+from impl.model import VIRGIN, Register
+from impl.protocol import events
+from impl.protocol.acceptor import Step
+from impl.storage.steps import Committed, encode_event
+from tracegen.systems.amberio.targets.store.changes import KINDS, Kind, changed
+from tracegen.systems.amberio.targets.store.machine import Process
+from tracegen.systems.amberio.targets.store.marks import Marks
+from tracegen.systems.amberio.targets.store.model import PATHS, Floor, Job
+
+
+class Registers:
+    """The calls of one incarnation. `pending` has the steps without an answer, in the order in which they began."""
+
+    def __init__(self, process: Process, marks: Marks, chance: random.Random) -> None:
+        self.pending: dict[Job, None] = {}
+        self.reported: set[str] = set()
+        self._process = process
+        self._store = process.store
+        self._model = process.model
+        self._marks = marks
+        self._chance = chance
+        self._busy = chance.sample(PATHS, 3)
+        self._store.report_lost(self.reported.add)
+
+    def draw_path(self) -> str:
+        """Half of all calls are about a few paths, so that they overlap."""
+        return self._chance.choice(self._chance.choice((PATHS, self._busy)))
+
+    def begin(
+        self, path: str | None = None, kind: Kind | None = None, *, recovers: bool = False
+    ) -> "asyncio.Future[AmberioError | None]":
+        """Begin a step; the future gets its error."""
+        path = path or self.draw_path()
+        kind = kind or self._chance.choices(list(KINDS), list(KINDS.values()))[0]
+        job, answered = Job(path, self._process.directory_of(path)), asyncio.get_running_loop().create_future()
+        least, rises = self._model.path_floors[path], self._marks.rises[job.directory]
+        self.pending[job] = None
+
+        def done(answer: Committed | AmberioError) -> None:
+            self._model.expect(job in self.pending, f"a step of {path!r} is answered twice")
+            self.pending.pop(job, None)
+            if isinstance(answer, Committed):
+                self._committed(job, answer, least)
+                if answer.taken:
+                    self._marks.committed(job.directory, rises)
+            else:
+                self._refused(job, answer)
+            answered.set_result(None if isinstance(answer, Committed) else answer)
+
+        recover = partial(self._recover, job, kind) if recovers else None
+        self._store.apply_then(path, self._model.slot_of(path), partial(self._decide, job, kind), done, recover)
+        return answered
+
+    async def step(self) -> None:
+        await self.begin(recovers=self._chance.random() < 0.2)
+
+    async def burst(self) -> None:
+        """Steps that share a commit."""
+        await asyncio.gather(*(self.begin() for _ in range(self._chance.randint(2, 8))))
+
+    async def fail_to_decide(self) -> None:
+        """The error of a caller's function is that caller's alone."""
+
+        def decide(found: Register) -> Step:
+            raise InvalidArgument("no step")
+
+        path = self.draw_path()
+        async with self._process.may_fail(path):
+            try:
+                await self._store.apply(path, self._model.slot_of(path), decide)
+            except InvalidArgument:
+                return
+            self._model.found.append(f"a step of {path!r} succeeds without a decision")
+
+    async def read(self, path: str | None = None) -> None:
+        """A read gets a state that was the newest durable one at some time during the call."""
+        path, model = path or self.draw_path(), self._model
+        first, least = len(model.history[path]) - 1, model.path_floors[path]
+        if (cached := self._store.cached(path)) is not None:
+            is_right = model.is_state(path, cached, model.history[path][-1:], least)
+            model.expect(is_right, f"{path!r} is cached as {cached!s:.200}")
+        async with self._process.may_fail(path):
+            seen = await self._store.read(path)
+            is_right = model.is_state(path, seen, model.history[path][first:], least)
+            model.expect(is_right, f"{path!r} is read as {seen!s:.200}, after {model.history[path][first]!s:.200}")
+            model.expect(path in self._process.trace.touched, f"a read of {path!r} is not noted in the trace")
+            model.counts["reads"] += 1
+
+    async def await_steps(self) -> None:
+        before = list(self.pending)
+        async with self._process.may_fail():
+            await self._store.await_steps()
+            self.expect_answered(before, "await_steps")
+
+    def expect_answered(self, jobs: list[Job], call: str) -> None:
+        """None of these steps is still on its way to a disk in service."""
+        late = [job.path for job in jobs if job in self.pending and job.directory in self._process.serving]
+        self._model.expect(not late, f"{call} returns before earlier steps of {late} are answered")
+
+    def _decide(self, job: Job, kind: Kind, found: Register) -> Step:
+        self._drop(job)  # a full disk has refused its first decision
+        ballot = self._model.new_ballot()
+        after = changed(kind, found, ballot, self._chance)
+        event = events.Floor(path=job.path, ballot=ballot, generation=0)  # any event will do that is unique
+        job.found = found
+        job.step = Step(after or found, after is not None, event, forgets=after is not None and kind == "forget")
+        if job.step.taken:
+            self._model.in_doubt[encode_event(event)] = job
+        if job.step.forgets:
+            self._model.ask_floors({self._model.slot_of(job.path): job.step.register})
+        return job.step
+
+    def _recover(self, job: Job, kind: Kind, promised_round: int) -> Step:
+        least = self._model.rows[job.path].promised.round
+        self._model.expect(promised_round >= least, f"round {least} was promised, above the bound {promised_round}")
+        self._model.expect(job.path in self._model.rotten, f"{job.path!r} is recovered, though its row is intact")
+        step = self._decide(job, "refuse" if kind == "refuse" else "put", VIRGIN)
+        job.found = None
+        return step
+
+    def _committed(self, job: Job, answer: Committed, least: Floor) -> None:
+        assert job.step is not None, "a step is decided before it is answered"
+        step, trace = job.step, self._process.trace
+        event_id = encode_event(step.event).decode() if step.taken else "volatile"
+        owed = Committed(job.found or VIRGIN, step.register, step.taken, event_id)
+        self._model.expect_equal(f"the answer to a step of {job.path!r}", answer, owed)
+        is_noted = job.path in (trace.flushed_paths if step.taken else trace.touched)
+        self._model.expect(is_noted, f"a step of {job.path!r} is done before the trace has what it found")
+        self._model.commit(job, least)
+        self._model.counts["steps"] += 1
+        self._drop(job)
+
+    def _refused(self, job: Job, error: AmberioError) -> None:
+        self._process.explain(error, job.path)
+        if not isinstance(error, InternalError):
+            self._drop(job)
+        elif job.step is not None and job.step.taken:
+            is_out = job.directory not in self._process.serving
+            self._model.expect(is_out, f"a commit has failed with {error!r}, and its disk stays in service")
+
+    def _drop(self, job: Job) -> None:
+        if job.step is not None:
+            self._model.in_doubt.pop(encode_event(job.step.event), None)

@@ -1,0 +1,155 @@
+"""One run of a store: several incarnations on the same disks, each ended by a stop, a kill or a power cut."""
+
+import asyncio
+import contextvars
+import random
+import traceback
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+
+from tracegen.backends.sim.loop import OWNER, Owner, SimLoop, no_collection
+from tracegen.systems.amberio.sim.logs import quiet_logs
+from tracegen.systems.amberio.sim.small_limits import changed_limits, short_scans, small_limits
+from tracegen.systems.amberio.targets.store.damage import try_damaged_files, try_damaged_table, try_wrong_disks
+from tracegen.systems.amberio.targets.store.machine import Killed, Machine
+from tracegen.systems.amberio.targets.store.model import Model
+from tracegen.systems.amberio.targets.store.parts import Bodies
+from tracegen.systems.amberio.targets.store.session import ROUND_S, Session
+
+INCARNATIONS: Final = 5
+WORK_S: Final = 0.002
+"""The longest that work on a thread takes, and that its result is late."""
+END_S: Final = 600.0
+STEPS_MAX: Final = 500_000
+
+
+class Outcome(msgspec.Struct, frozen=True):
+    """What was found in a run, and how often calls, errors and faults occurred."""
+
+    seed: int
+    found: list[str]
+    counts: dict[str, int]
+
+
+def simulate(seed: int) -> Outcome:
+    """The same seed gives the same run."""
+    quiet_logs()
+    chance, loop = random.Random(f"{seed}/store"), SimLoop(END_S, STEPS_MAX)
+    loop.latency = lambda _: WORK_S * chance.random() ** 2
+    loop.lateness = lambda _: chance.choice((0, 0, WORK_S * chance.random()))
+    is_small = chance.random() < 0.5
+    run = _Run(loop, chance, is_small)
+    with no_collection(), changed_limits(short_scans(seed) + small_limits(seed, "impl.storage.") if is_small else []):
+        try:
+            loop.run_until_complete(run.carry_out())
+        except Exception as error:
+            run.model.found.append(f"{error!r}, in {_place_of(error)}")
+        found = [*run.model.found, *loop.errors]
+        run.let_go()
+    return Outcome(seed, found[:5], dict(run.model.counts))
+
+
+def _place_of(error: Exception) -> str:
+    return ", ".join(f"{frame.name}:{frame.lineno}" for frame in traceback.extract_tb(error.__traceback__)[-6:])
+
+
+class _Run:
+    def __init__(self, loop: SimLoop, chance: random.Random, is_small: bool) -> None:
+        self.model = Model(chance.choice((3, 8)))
+        self._loop = loop
+        self._chance = chance
+        self._machine = Machine(chance, self.model, may_shed=is_small)
+        self._bodies = Bodies(chance)
+        self._owners: list[Owner] = []
+        self._session: Session | None = None
+        self._earlier: dict[str, bytes] = {}
+
+    async def carry_out(self) -> None:
+        for left in reversed(range(INCARNATIONS)):
+            self._owners.append(owner := self._loop.new_owner("the store"))
+            context = contextvars.copy_context()
+            context.run(OWNER.set, owner)
+            await self._loop.create_task(self._live(is_last=not left), context=context)
+            self._end(owner, context)
+            if self.model.found or self._loop.errors:
+                return
+            self._meddle()
+
+    def let_go(self) -> None:
+        for owner in self._owners:
+            owner.forget()
+        self._loop.let_go()
+        for disk in self._machine.disks.values():
+            disk.let_go()
+        if self._session is not None:
+            self._session.process.store.abandon()
+        for disk in self._machine.disks.values():
+            disk.close()
+
+    async def _live(self, is_last: bool) -> None:
+        """Returns when the process ends: perhaps in the midst of its calls."""
+        chance, process = self._chance, None
+        while process is None:
+            with suppress(Killed):
+                process = await self._machine.start(chance.randrange(8) if chance.random() < 0.3 else None)
+        session = self._session = Session(self._machine, process, self._bodies, chance)
+        await session.begin()
+        for _ in range(0 if is_last else chance.randint(1, 2)):
+            if self.model.found or not await session.play():
+                break
+        if not process.failing and chance.random() < 0.2:
+            session.rot()
+        elif not process.failing and chance.random() < 0.2:
+            session.leave_room(chance.choice(list(process.each)), 0)
+        if is_last or chance.random() < 0.3:
+            await session.close()
+        else:
+            await asyncio.wait([load := asyncio.ensure_future(session.load())], timeout=chance.uniform(0, ROUND_S))
+            if load.done():
+                load.result()
+
+    def _end(self, owner: Owner, context: contextvars.Context) -> None:
+        """Work on threads is done, partly done, or not begun; and then the power may fail."""
+        assert self._session is not None
+        disks = [self._machine.disks[directory] for directory in self._session.process.each]
+        for work in list(owner.working):
+            if self._chance.random() < 0.4:
+                break
+            if self._chance.random() < 0.3:
+                for disk in disks:
+                    disk.break_off_after(self._chance.randrange(8))
+            context.run(work)
+        self._loop.kill(owner)
+        is_power_cut = self._chance.random() < 0.5
+        for disk in disks:
+            disk.let_go()
+            if is_power_cut:
+                disk.cut_power()
+        self._session.process.store.abandon()
+        self.model.counts["power cuts" if is_power_cut else "kills and stops"] += 1
+
+    def _meddle(self) -> None:
+        """What an operator, or time, does to the disks of a node that is down."""
+        assert self._session is not None
+        machine, chance, process = self._machine, self._chance, self._session.process
+        if machine.setup.engine == "memory":
+            self._bodies.lose(lambda slot: True)
+            return
+        if process.full or self.model.has_rotten_page:
+            return
+        if machine.setup.engine == "files" and not self.model.rotten:
+            try_damaged_files(machine, self.model, self._earlier, chance)
+            self._earlier = {name: content for at in process.each for name, content in machine.disks[at].files()}
+        if machine.setup.engine == "sqlite" and chance.random() < 0.2:
+            try_damaged_table(machine, self.model, chance)
+        try_wrong_disks(machine, self.model, chance)
+        machine.shuffle()
+        if chance.random() < 0.3:
+            old = chance.sample(list(process.each), chance.choice((1, chance.randint(1, len(process.each)))))
+            machine.replace(old)
+            self._bodies.lose(lambda slot: process.directories[slot] in old)
+            self.model.counts["replaced disks"] += len(old)
+        elif chance.random() < 0.15:
+            machine.restore()

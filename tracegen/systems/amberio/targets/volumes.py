@@ -1,0 +1,270 @@
+"""Simulates a volume on the cluster and under the faults that a swarm's seed draws.
+
+Two hosts fight over the volume, each through any node. An operator meanwhile takes snapshots, reads them and their
+clones, follows the volume, compacts it, and collects garbage. At the end all nodes lose power, and everything is read
+again. The run's directory has the clients' history, and the events for `checker verify`.
+"""
+
+import asyncio
+import contextlib
+import dataclasses
+import itertools
+import random
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
+from typing import Final
+
+import msgspec
+
+from checker.history.blocks import OF_VOLUMES, Request, judge
+from impl.api.block.service import VolumeService
+from impl.config.volumes import VolumeSettings
+from impl.errors import AmberioError, BadBytes
+from impl.services.volumes.disk import Disk
+from impl.services.volumes.log.objects import Layout
+from impl.services.volumes.log.trace import Trace
+from tracegen.backends.sim.loop import Owner, SimLoop, Stuck, no_collection
+from tracegen.core.errors import HarnessError
+from tracegen.core.fault_spec import ARCHIVE_NEMESES
+from tracegen.core.history import RunClock
+from tracegen.core.nemesis import Scene
+from tracegen.core.run_paths import RunPlaces
+from tracegen.core.scenario import Scenario
+from tracegen.core.schedule import PlannedFault, plan
+from tracegen.faults.inject import NEMESES, carry_out
+from tracegen.search.swarm.draw import draw
+from tracegen.systems.amberio.sim.cluster import SimCluster
+from tracegen.systems.amberio.sim.environment import SimRandom
+from tracegen.systems.amberio.sim.node import SimNode
+from tracegen.systems.amberio.sim.session import PATIENCE_S
+from tracegen.systems.block.load import BLOCK_BYTES, WEIGHTS, DeviceError, Load, span_of
+
+MANIFEST: Final = "spec/volume/manifest.toml"
+NAME: Final = "disk"
+BLOCKS: Final = 20
+"""Together just too large for a head, so that some extents are stored in parts."""
+THINK_S: Final = 0.25
+RECOVERY_S: Final = 60.0
+
+Work = Callable[[VolumeService], Awaitable[object]]
+
+
+class Outcome(msgspec.Struct, frozen=True):
+    """What a seed has shown, how many requests were answered, how often a node attached, and the faults that bit."""
+
+    seed: int
+    found: list[str]
+    answered: int
+    attachments: int
+    faults: list[str]
+
+
+def simulate_volume(seed: int, places: RunPlaces) -> Outcome:
+    """Carry out a run, write its directory, and judge its history. The same seed gives the same run."""
+    scenario = draw(seed)
+    loop = SimLoop(scenario.duration_s + PATIENCE_S)
+    places.make()
+    needs_traces = any(fault.nemesis == "disk_restored" for fault in scenario.faults)
+    shape = dataclasses.replace(scenario.cluster, limits="usual")
+    cluster = SimCluster(shape, places, loop, str(seed), trace=needs_traces)
+    run = _Run(scenario, cluster)
+    with no_collection():
+        try:
+            loop.run_until_complete(run.carry_out())
+        except (Stuck, HarnessError) as error:
+            run.problems.append(str(error))
+        finally:
+            problems, events = [*run.problems, *loop.errors, *_forks(run.events)], b"".join(run.events)
+            cluster.close()
+            loop.let_go()
+    history = run.load.history
+    run.load.save(places.history)
+    (places.root / "volumes.ndjson").write_bytes(events)
+    places.run.write_bytes(msgspec.json.encode({"manifest": MANIFEST, "seed": seed, "problems": problems}))
+    found = [f"{fault.key}: {fault.text}" for fault in judge(history, OF_VOLUMES)] + problems
+    return Outcome(seed, found, sum(each.return_us is not None for each in history), events.count(b'"Claim"'), run.bit)
+
+
+def _forks(events: Sequence[bytes]) -> Iterator[str]:
+    """The guard of the spec's Land, for the many runs that TLC does not replay: clients seldom notice a fork."""
+    epochs: dict[tuple[str, int], int] = {}
+    for event in map(msgspec.json.decode, events):
+        if event["event"] == "Land":
+            first = epochs.setdefault((event["journal"], event["number"]), event["epoch"])
+            if first != event["epoch"]:
+                yield f"two writers: record {event['number']} has landed in the epochs {first} and {event['epoch']}"
+
+
+class _Device:
+    """Turns a function into a device."""
+
+    abilities: Collection[str] = (*WEIGHTS, "fua")
+
+    def __init__(self, execute: Callable[[Request, bytes], Awaitable[bytes]], problems: list[str]) -> None:
+        self._execute = execute
+        self._problems = problems
+
+    async def execute(self, request: Request, content: bytes) -> bytes:
+        try:
+            return await self._execute(request, content)
+        except AmberioError as error:
+            if isinstance(error, BadBytes):
+                self._problems.append(f"{request}: {error}")
+            raise DeviceError(str(error)) from None
+
+
+class _Run:
+    def __init__(self, scenario: Scenario, cluster: SimCluster) -> None:
+        self.load = Load(BLOCKS, scenario.seed, RunClock(cluster.loop.time).now_us)
+        self.events: list[bytes] = []
+        self.problems: list[str] = []
+        self.bit: list[str] = []
+        self._scenario = scenario
+        self._cluster = cluster
+        self._chance = chance = random.Random(f"{scenario.seed}/volumes")
+        self._settings = VolumeSettings(
+            cache_bytes=chance.choice((0, 10**5, 10**7)), patience_s=chance.choice((0.2, 5))
+        )
+        self._services: dict[Owner | None, VolumeService] = {}
+        self._sessions = itertools.count(1)
+        self._kept: dict[str, bytes] = {}
+        self._is_over = False
+
+    async def carry_out(self) -> None:
+        """The whole run."""
+        cluster, pick = self._cluster, self._chance.choice
+        await cluster.start()
+        layout = Layout(
+            pick((3, 8, 32)), pick((0, 9000, 10**5)), pick((20_480, 10**6)), pick((7, 20)) * BLOCK_BYTES, 3, 1
+        )
+        await self._insist(lambda service: service.operations.create(NAME, BLOCKS * BLOCK_BYTES, layout))
+        actors = ((self._host, 0.1), (self._host, pick((2.0, 8.0))), (self._view, 1.5), (self._collect, 3.0))
+        acting = asyncio.gather(*(self._repeat(*actor) for actor in actors))
+        faults = [
+            each for each in plan(self._scenario, self._scenario.seed) if each.spec.nemesis not in ARCHIVE_NEMESES
+        ]
+        await asyncio.gather(asyncio.sleep(self._scenario.duration_s), *map(self._strike, faults))
+        self._is_over = True
+        self.problems += cluster.unexpected_deaths()
+        for name in cluster.nodes:
+            await cluster.cut_power(name)
+        acting.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await acting
+        await asyncio.gather(*map(cluster.start_node, cluster.nodes))
+        await self._insist(self._read_back)
+
+    async def _strike(self, fault: PlannedFault) -> None:
+        await asyncio.sleep(fault.start_s)
+        until_s = self._cluster.loop.time() + fault.spec.for_s
+        scene = Scene(self._cluster, fault.spec, fault.nodes, fault.links, until_s, fault.seed)
+        seen, problem = await carry_out(NEMESES[fault.spec.nemesis](), scene)
+        self.bit += [fault.spec.nemesis] if seen.bit else []
+        self.problems += [f"{fault.name} could not be healed: {problem}"] if problem else []
+
+    async def _repeat(self, work: Work, rest_s: float) -> None:
+        while not self._is_over:
+            await asyncio.sleep(self._chance.uniform(0, rest_s))
+            await self._at_any_node(work)
+
+    async def _insist(self, work: Work) -> None:
+        """With all faults healed, the work must succeed in time."""
+        end_s = self._cluster.loop.time() + RECOVERY_S
+        while why := await self._at_any_node(work):
+            if self._cluster.loop.time() > end_s or self.problems:
+                raise HarnessError(f"the volume cannot be used, though all faults are healed: {why}")
+            await asyncio.sleep(1.0)
+
+    async def _at_any_node(self, work: Work) -> str:
+        """Returns why the work failed, or ""."""
+        node = self._cluster.sim_node(self._chance.choice(self._cluster.nodes))
+
+        async def attempt() -> str:
+            try:
+                await work(self._service(node))
+            except (AmberioError, DeviceError) as error:
+                return repr(error)
+            return ""
+
+        why = await node.run(attempt()) if node.is_serving else None
+        return f"{node.name} is down" if why is None else why
+
+    def _service(self, node: SimNode) -> VolumeService:
+        if (inside := node.inside()) is None:
+            raise DeviceError(f"{node.name} is stopping")
+        if node.owner not in self._services:
+            trace = Trace(self.events.append, node.name)
+            service = VolumeService(inside.running.node, self._settings, node.clock, SimRandom(self._chance), trace)
+            self._services[node.owner] = service
+            for task in service.tasks:
+                task.start()
+        return self._services[node.owner]
+
+    async def _host(self, service: VolumeService) -> None:
+        """Take the volume by force, and use it until a request fails."""
+        gateway, session = service.gateway, next(self._sessions)
+        await gateway.attach(NAME)
+        async with gateway.open(await gateway.find(NAME, None), wait_s=0) as disk:
+            device = _Device(lambda request, content: _execute(disk, request, content), self.problems)
+
+            async def client() -> None:
+                while True:
+                    if not await self.load.perform(device, self.load.draw(self._chance, session, device.abilities)):
+                        return
+                    await asyncio.sleep(THINK_S * self._chance.random() ** 3)
+
+            async def compact() -> None:
+                await asyncio.sleep(self._chance.random())
+                with contextlib.suppress(AmberioError):
+                    await gateway.compact(disk.volume, disk.writer)
+
+            await self.load.perform(device, self.load.everything(session))
+            if self._chance.random() < 0.3:
+                await self.load.perform(device, self.load.everything(session, "write"))
+            await asyncio.gather(client(), client(), compact())
+
+    async def _view(self, service: VolumeService) -> None:
+        """Read the volume beside its writer: directly, in a new snapshot, or in a clone that outlives its snapshot."""
+        session, how = next(self._sessions), self._chance.choice(("live", "snapshot", "clone"))
+
+        async def read(request: Request, content: bytes) -> bytes:
+            if how == "live":
+                return await _read(service, f"{NAME}@live")
+            name = (await service.operations.snapshot(NAME, f"s{session}")).name
+            if how == "clone":
+                await service.operations.clone(NAME, name, name)
+                await service.operations.delete_snapshot(NAME, name)
+            export = f"{name}@live" if how == "clone" else f"{NAME}@{name}"
+            return self._kept.setdefault(export, await _read(service, export))
+
+        await self.load.perform(_Device(read, self.problems), self.load.everything(session))
+
+    async def _collect(self, service: VolumeService) -> None:
+        await service.collector.collect()
+
+    async def _read_back(self, service: VolumeService) -> None:
+        """The volume must become available without an operator, and no snapshot or clone may have changed."""
+        for export, content in self._kept.items():
+            if await _read(service, export) != content:
+                self.problems.append(f"{export} has changed")
+        device = _Device(lambda request, content: _read(service, NAME), self.problems)
+        if not await self.load.perform(device, self.load.everything(next(self._sessions))):
+            raise DeviceError("it cannot be attached and read")
+
+
+async def _read(service: VolumeService, name: str) -> bytes:
+    async with service.gateway.open(await service.gateway.find(name, None)) as disk:
+        return await disk.read(0, disk.size_bytes)
+
+
+async def _execute(disk: Disk, request: Request, content: bytes) -> bytes:
+    start, length = span_of(request)
+    match request.kind:
+        case "read":
+            return await disk.read(start, start + length)
+        case "write":
+            await disk.write(start, content, request.fua)
+        case "flush":
+            await disk.flush()
+        case _:
+            await disk.discard(start, start + length)
+    return b""

@@ -1,0 +1,99 @@
+"""Requests to a block device, and their history. Each sector is stamped with the run, its write, and its own place."""
+
+import random
+import struct
+from collections.abc import Callable, Collection
+from pathlib import Path
+from typing import Final, Protocol
+
+import msgspec
+
+from checker.history.blocks import GARBAGE, ZEROS, Kind, Request
+
+SECTOR_BYTES: Final = 512
+BLOCK_BYTES: Final = 4096
+SECTORS: Final = BLOCK_BYTES // SECTOR_BYTES
+WEIGHTS: Final[dict[Kind, float]] = {"write": 10, "read": 6, "flush": 1, "zero": 0.5, "trim": 0.5}
+COUNTS: Final = (1, 1, 1, 2, 3, 8)
+FUA_SHARE: Final = 0.1
+_STAMP: Final = struct.Struct("!QII")
+
+
+class DeviceError(Exception):
+    """A request has failed or got no answer, or there is no connection."""
+
+
+class Device(Protocol):
+    """A connection. `abilities` has the kinds of requests that it takes, "fua", and "multi-conn"."""
+
+    abilities: Collection[str]
+
+    async def execute(self, request: Request, content: bytes) -> bytes:
+        """Carry a request out, and return what it has read. Raises DeviceError."""
+
+
+def span_of(request: Request) -> tuple[int, int]:
+    """The offset and the length of a request, in bytes."""
+    return request.block * BLOCK_BYTES, request.count * BLOCK_BYTES
+
+
+class Load:
+    """The requests of one run to the first `blocks` of a device. `run` tells its stamps from those of other runs."""
+
+    def __init__(self, blocks: int, run: int, now_us: Callable[[], int]) -> None:
+        self.history: list[Request] = []
+        self._blocks = blocks
+        self._run = run
+        self._now_us = now_us
+        self._last_us = 0
+
+    def draw(self, chance: random.Random, session: int, abilities: Collection[str]) -> Request:
+        """A random request."""
+        kinds = [kind for kind in WEIGHTS if kind in abilities]
+        (kind,) = chance.choices(kinds, [WEIGHTS[each] for each in kinds])
+        if kind == "flush":
+            return Request(session=session, kind=kind)
+        block = chance.randrange(self._blocks)
+        count = min(chance.choice(COUNTS), self._blocks - block)
+        fua = kind == "write" and "fua" in abilities and chance.random() < FUA_SHARE
+        return Request(session=session, kind=kind, block=block, count=count, fua=fua)
+
+    def everything(self, session: int, kind: Kind = "read") -> Request:
+        """A request for all blocks, at a time when nobody else writes to them."""
+        return Request(session=session, kind=kind, count=self._blocks, is_instant=kind == "read")
+
+    async def perform(self, device: Device, request: Request) -> bool:
+        """Send a request and record it; False if it failed."""
+        self.history.append(request)
+        request.number = len(self.history)
+        sectors = range(request.block * SECTORS, (request.block + request.count) * SECTORS)
+        content = b"".join(self._sector(request.number, at) for at in sectors) if request.kind == "write" else b""
+        request.invoke_us = self._tick()
+        try:
+            content = await device.execute(request, content)
+        except DeviceError:
+            return False
+        request.return_us = self._tick()
+        if request.kind == "read":
+            pieces = (content[at : at + SECTOR_BYTES] for at in range(0, len(sectors) * SECTOR_BYTES, SECTOR_BYTES))
+            values = list(map(self._value, pieces, sectors))
+            request.seen = [sorted(set(values[at : at + SECTORS])) for at in range(0, len(values), SECTORS)]
+        return True
+
+    def save(self, file: Path) -> None:
+        """Write the history, a line for each request."""
+        file.write_bytes(msgspec.json.Encoder().encode_lines(self.history))
+
+    def _tick(self) -> int:
+        """The time, but never the same twice: the order of events must not be lost."""
+        self._last_us = max(self._now_us(), self._last_us + 1)
+        return self._last_us
+
+    def _sector(self, number: int, place: int) -> bytes:
+        return _STAMP.pack(self._run, number, place) * (SECTOR_BYTES // _STAMP.size)
+
+    def _value(self, sector: bytes, place: int) -> int:
+        number = int.from_bytes(sector[8:12])
+        if sector == self._sector(number, place):
+            return number
+        return ZEROS if sector == bytes(SECTOR_BYTES) else GARBAGE

@@ -1,0 +1,33 @@
+"""The steps of a multipart upload, for all workloads."""
+
+from collections.abc import Sequence
+
+from checker.history.s3.calls import Call, Request
+from tracegen.systems.s3.session import SMALL_BYTES, Session
+
+
+async def create(session: Session, client: int, key: str) -> Call:
+    """Create an upload."""
+    return await session.send(client, Request("CreateMultipartUpload", key))
+
+
+async def add_part(session: Session, client: int, created: Call, number: int, size_bytes: int = SMALL_BYTES) -> Call:
+    """Send a new body as a part of an upload that was created successfully."""
+    body, upload = session.body(size_bytes), created.reply.upload
+    return await session.send(client, Request("UploadPart", created.request.key, body, upload=upload, part=number))
+
+
+def completion(parts: Sequence[Call]) -> Request:
+    """The request that completes an upload with these parts, which must have succeeded."""
+    first, body = parts[0].request, tuple(piece for part in parts for piece in part.request.body)
+    etags = tuple(part.reply.etag for part in parts)
+    return Request("CompleteMultipartUpload", first.key, body, upload=first.upload, parts=etags)
+
+
+async def prepare(session: Session, client: int, key: str) -> Request | None:
+    """Create an upload with one small part. Returns its completion, or None if a step has failed."""
+    created = await create(session, client, key)
+    if not created.is_ok:
+        return None
+    part = await add_part(session, client, created, 1)
+    return completion([part]) if part.is_ok else None

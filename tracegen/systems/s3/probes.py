@@ -1,0 +1,236 @@
+"""Short fixed sequences of requests, so that no promise is tested only by chance.
+
+Each has a folder of its own. The reader is another client than the writer, at another address if there are several.
+Stores have separate code for puts, parts and copies, and for each kind of read, so one does not vouch for another.
+"""
+
+import asyncio
+from typing import Final
+
+from msgspec.structs import replace
+
+from checker.history.s3.calls import Request
+from tracegen.systems.s3 import connection, multipart
+from tracegen.systems.s3.session import Session, together
+
+WRITER, READER = 0, 1
+PART_BYTES: Final = 5 * 1024 * 1024
+"""The smallest size that S3 accepts for a part other than the last."""
+LARGE_BYTES: Final = 300_000
+RANGES: Final = ("0-49", "1000-70000", "299000-", "-64", "299900-999999")
+NAMES: Final = ("a b", "a+b", "a%2Fb", "a-b", "a/b", "a/c/1", "a/c/2", "a0", "a\u00e9", "a\U0001f600", "b/1", "Z", "z~")
+"""In byte order, a/b is between a-b and a0. No name is also a directory, which stores on file systems rule out."""
+ESCAPED_NAME: Final = "a b+c%2Fd&\u00e9"
+"""It changes if it is decoded once too often or too seldom, as a URL, a form or XML."""
+METADATA: Final = {
+    "content-type": "application/x-certificate",
+    "cache-control": "max-age=17",
+    "content-disposition": 'attachment; filename="a b.txt"',
+    "x-amz-meta-note": "as it was written",
+}
+
+
+async def lifetime(session: Session) -> None:
+    """Create, replace and delete an object, and look at it in every way after each step."""
+    folder = session.folder("lifetime")
+    key = f"{folder}key"
+    get, head = Request("GetObject", key), Request("HeadObject", key)
+    await session.send(READER, get)  # a cache may remember the miss
+    for write in (*(Request("PutObject", key, session.body()) for _ in range(2)), Request("DeleteObject", key)):
+        await session.send(WRITER, write)
+        for read in (Request("ListObjectsV2", folder), get, get, head, Request("ListObjects", folder)):
+            await session.send(READER, read)
+
+
+async def reads(session: Session) -> None:
+    """Read metadata, ranges of all three forms, and in every way with If-Match of the current and an older object."""
+    key = f"{session.folder('reads')}key"
+    old = await session.put(WRITER, key)
+    new = await session.send(WRITER, Request("PutObject", key, session.body(LARGE_BYTES), metadata=METADATA))
+    if not new.is_ok:
+        return
+    await session.send(READER, Request("HeadObject", key))
+    for wanted in ("", *RANGES):
+        await session.send(READER, Request("GetObject", key, range=wanted))
+    for put in (old, new):
+        await _read_in_every_way(session, Request("GetObject", key, if_match=put.reply.etag))
+
+
+async def _read_in_every_way(session: Session, get: Request) -> None:
+    for read in (get, replace(get, range=RANGES[0]), replace(get, action="HeadObject")):
+        await session.send(READER, read)
+
+
+async def lists(session: Session) -> None:
+    """List unusual names by both calls: whole, in pages, grouped, and from the middle."""
+    folder = session.folder("lists")
+    for name in NAMES:
+        await session.put(WRITER, folder + name)
+    for whole in (Request("ListObjects", folder), Request("ListObjectsV2", folder)):
+        await session.pages(READER, whole)
+        await session.pages(READER, replace(whole, limit=3))
+        await session.pages(READER, replace(whole, limit=2, delimiter="/"))
+        await session.pages(READER, replace(whole, key=f"{folder}a/", delimiter="/"))
+        await session.pages(READER, replace(whole, after=f"{folder}a/c/1"))
+
+
+async def bulk_delete(session: Session) -> None:
+    """Delete two of three objects in one request, with a key that does not exist; then one with an unusual name."""
+    folder = session.folder("bulk")
+    keys = tuple(folder + name for name in (ESCAPED_NAME, "kept", "b", "c", "missing"))
+    for key in keys[:-1]:
+        await session.put(WRITER, key)
+        await session.get(READER, key)  # a cache may remember the object
+    for batch in (keys[2:], keys[:1]):
+        await session.send(WRITER, Request("DeleteObjects", keys=batch))
+    for key in keys:
+        await session.get(READER, key)
+    await session.pages(READER, Request("ListObjectsV2", folder))
+
+
+async def conditions(session: Session) -> None:
+    """Write on true and on false conditions with no other write in flight, where 409 is not an excuse."""
+    key = f"{session.folder('conditions')}key"
+
+    async def write_and_read(etag: str = "") -> str:
+        await session.send(WRITER, Request("PutObject", key, session.body(), if_match=etag, if_none_match=not etag))
+        return (await session.get(READER, key)).reply.etag
+
+    await write_and_read()
+    first = await write_and_read()
+    await write_and_read(first)
+    last = await write_and_read(first)
+    await session.send(WRITER, Request("DeleteObject", key))
+    await write_and_read(last)
+    await write_and_read()
+
+
+async def checksums(session: Session) -> None:
+    """Write with a right checksum, then with a wrong one."""
+    for kind in (Request("PutObject", checksum="md5"), Request("PutObject", checksum="sha256")):
+        put = replace(kind, key=f"{session.folder('checksum')}key", body=session.body())
+        await session.send(WRITER, put)
+        await session.send(READER, Request("GetObject", put.key, checksum="sha256" if put.checksum != "md5" else ""))
+        await session.send(WRITER, replace(put, body=session.body(), delivery="damaged"))
+        await session.get(READER, put.key)
+
+
+async def spoiled_parts(session: Session) -> None:
+    """Send a part again, with a wrong Content-MD5 and with half a body; then complete the upload with the first one."""
+    key = f"{session.folder('spoiled')}key"
+    created = await multipart.create(session, WRITER, key)
+    if not created.is_ok:
+        return
+    part = Request("UploadPart", key, upload=created.reply.upload, part=1)
+    intact = await session.send(WRITER, replace(part, body=session.body(), checksum="md5"))
+    damaged = await session.send(WRITER, replace(part, body=session.body(), checksum="md5", delivery="damaged"))
+    if intact.is_ok and damaged.outcome == "refused":
+        await session.send(WRITER, replace(part, body=session.body(LARGE_BYTES), delivery="cut"))
+        await asyncio.sleep(connection.PAUSE_S)
+        await session.send(WRITER, multipart.completion([intact]))
+        await session.get(READER, key)
+
+
+async def broken_connections(session: Session) -> None:
+    """Hang up in mid-body on a new and on an existing key, and on a third key before the reply."""
+    folder = session.folder("broken")
+    new, existing, unheard = keys = [folder + name for name in ("new", "existing", "unheard")]
+    await session.put(WRITER, existing)
+    for key in (new, existing):
+        await session.send(WRITER, Request("PutObject", key, session.body(LARGE_BYTES), delivery="cut"))
+    await session.send(WRITER, Request("PutObject", unheard, session.body(), delivery="unheard"))
+    for pause_s in (0, connection.PAUSE_S):
+        await asyncio.sleep(pause_s)
+        for key in keys:
+            await session.get(READER, key)
+
+
+async def completed_upload(session: Session) -> None:
+    """Send parts at once, one again, one that is not used, and one after the completion."""
+    key = f"{session.folder('upload')}key"
+    created = await session.send(WRITER, Request("CreateMultipartUpload", key, metadata=METADATA))
+    if not created.is_ok:
+        return
+    parts = await together(multipart.add_part(session, number % 2, created, number) for number in (1, 2, 3))
+    parts.append(await multipart.add_part(session, WRITER, created, 1, PART_BYTES))
+    await _look_at_upload(session, key)
+    if all(part.is_ok for part in parts):
+        completed = await session.send(WRITER, multipart.completion([parts[3], parts[1]]))
+        await _look_at_upload(session, key)
+        if completed.is_ok:
+            await multipart.add_part(session, READER, created, 2)
+            await session.get(READER, key)
+            await session.send(READER, Request("GetObject", key, range=f"{PART_BYTES - 50}-{PART_BYTES + 49}"))
+
+
+async def aborted_upload(session: Session) -> None:
+    """Abort an upload, then send a late part and try to complete it."""
+    key = f"{session.folder('abort')}key"
+    if completion := await multipart.prepare(session, WRITER, key):
+        await _look_at_upload(session, key)
+        await session.send(WRITER, Request("AbortMultipartUpload", key, upload=completion.upload))
+        await _look_at_upload(session, key)
+        await session.send(READER, Request("UploadPart", key, session.body(), upload=completion.upload, part=2))
+        await session.send(READER, completion)
+        await session.get(READER, key)
+
+
+async def _look_at_upload(session: Session, key: str) -> None:
+    await session.send(READER, Request("ListMultipartUploads", key))
+    await session.get(READER, key)
+
+
+async def copies(session: Session) -> None:
+    """Copy an object whole and as a part, then replace and delete the source."""
+    folder = session.folder("copy")
+    source, whole, in_parts = (folder + name for name in ("source", "whole", "in-parts"))
+    put = await session.send(WRITER, Request("PutObject", source, session.body(LARGE_BYTES), metadata=METADATA))
+    created = await multipart.create(session, READER, in_parts)
+    if not put.is_ok:
+        return
+    copy = Request("CopyObject", whole, put.request.body, source=source)
+    await session.get(READER, whole)  # a cache may remember the miss
+    sent = [await session.send(READER, copy)]
+    if created.is_ok:
+        part = replace(copy, action="UploadPartCopy", key=in_parts, upload=created.reply.upload, part=1)
+        sent.append(await session.send(READER, part))
+        if sent[1].is_ok:
+            await session.send(READER, multipart.completion(sent[1:]))
+    if sent[0].outcome == "unknown":
+        return  # it may yet copy the source's next body
+    for change in (Request("PutObject", source, session.body()), Request("DeleteObject", source)):
+        await session.send(WRITER, change)
+        await session.get(READER, whole)
+        await session.get(READER, in_parts)
+
+
+async def versions(session: Session) -> None:
+    """Make versions, some at once, and a delete marker; then delete the marker and the newest version."""
+    key = f"{session.folder('versions')}key"
+    puts = [await session.put(WRITER, key)]
+    if not puts[0].reply.version:
+        return
+    puts += await together(session.put(client, key) for client in range(min(3, session.clients)))
+    await _look_at_versions(session, key)
+    puts.append(await session.put(READER, key))
+    marker = await session.send(WRITER, Request("DeleteObject", key))
+    await _look_at_versions(session, key)
+    await session.pages(READER, Request("ListObjectVersions", key, limit=2))
+    for put in puts:
+        await _read_in_every_way(session, Request("GetObject", key, version=put.reply.version))
+    for made in (marker, puts[-1]):
+        if made.reply.version:
+            await session.send(WRITER, Request("DeleteObject", key, version=made.reply.version))
+            await _look_at_versions(session, key)
+
+
+async def _look_at_versions(session: Session, key: str) -> None:
+    await session.pages(READER, Request("ListObjectVersions", key))
+    await session.get(READER, key)
+
+
+PROBES: Final = (
+    *(broken_connections, lifetime, reads, lists, bulk_delete),
+    *(conditions, checksums, spoiled_parts, completed_upload, aborted_upload, copies),
+)
+"""Those that need no versioning. A request that is abandoned comes first, so that it has landed before the clean-up."""

@@ -1,0 +1,59 @@
+"""Races of conditional writes: several clients try the same condition at once, and only one may succeed.
+
+Each race has two heats: to create a key with If-None-Match, and to replace the winner's object with If-Match.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from msgspec.structs import replace
+
+from checker.history.s3.calls import Request
+from tracegen.systems.s3 import connection, multipart
+from tracegen.systems.s3.session import Session, together
+
+SLOW_BYTES: Final = 64 * 1024
+UPLOADS_MAX: Final = 8
+
+
+async def race_puts(session: Session) -> None:
+    """All clients put at once."""
+
+    async def heat(put: Request) -> None:
+        await together(session.send(client, replace(put, body=session.body())) for client in range(session.clients))
+
+    await _race(session, "race", heat)
+
+
+async def race_slow_bodies(session: Session) -> None:
+    """A second body begins while the first is paused, so a store that checks only on arrival lets both through."""
+
+    async def send(client: int, put: Request) -> None:
+        await asyncio.sleep(client * connection.PAUSE_S / 2)
+        await session.send(client, replace(put, body=session.body(SLOW_BYTES), delivery="slow"))
+
+    await _race(session, "slow", lambda put: together(send(client, put) for client in (0, 1)))
+
+
+async def race_completions(session: Session) -> None:
+    """Clients prepare an upload each, and complete them at once."""
+
+    async def heat(put: Request) -> None:
+        clients = range(min(session.clients, UPLOADS_MAX))
+        prepared = await together(multipart.prepare(session, client, put.key) for client in clients)
+        await together(
+            session.send(client, replace(completion, if_match=put.if_match, if_none_match=put.if_none_match))
+            for client, completion in enumerate(prepared)
+            if completion is not None
+        )
+
+    await _race(session, "completions", heat)
+
+
+async def _race(session: Session, purpose: str, heat: Callable[[Request], Awaitable[object]]) -> None:
+    key = f"{session.folder(purpose)}key"
+    await heat(Request("PutObject", key, if_none_match=True))
+    if etag := (await session.get(0, key)).reply.etag:
+        await heat(Request("PutObject", key, if_match=etag))
+        await session.get(1, key)

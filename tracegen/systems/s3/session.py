@@ -1,0 +1,189 @@
+"""Signs and sends requests to a store, and records each as a call. It never repeats one."""
+
+import asyncio
+import itertools
+import time
+import uuid
+from collections import defaultdict
+from collections.abc import Coroutine, Iterable
+from dataclasses import dataclass, field
+from typing import Any, Final, TypeVar
+from urllib.parse import urlsplit
+
+import msgspec
+from botocore.auth import S3SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.credentials import Credentials
+from msgspec.structs import replace
+
+from checker.history.s3.calls import NO_REPLY, NOT_SENT, PUTS, Body, Call, Piece, Reply, Request
+from tracegen.core.errors import HarnessError, Lost, NotSent
+from tracegen.systems.s3 import wire
+from tracegen.systems.s3.connection import Connection, HttpRequest, connect
+
+TIMEOUT_S: Final = 30.0
+OUTAGE_S: Final = 60.0
+"""How long an address may fail every request before the run is given up."""
+BACKOFF_S: Final = 0.05
+PAGES_MAX: Final = 200
+SMALL_BYTES: Final = 100
+REPLY_BYTES: Final = 4096
+SPARE_REPLY_BYTES: Final = 16 * 1024 * 1024
+"""Recorded replies may take REPLY_BYTES on average, and this much more. One that does not fit counts as lost."""
+
+Result = TypeVar("Result")
+
+
+@dataclass(frozen=True)
+class Target:
+    """One store at one or more addresses. Without a bucket, one is created; without credentials, nothing is signed."""
+
+    urls: tuple[str, ...]
+    bucket: str | None = None
+    region: str = wire.DEFAULT_REGION
+    credentials: Credentials | None = field(default=None, repr=False)
+    timeout_s: float = TIMEOUT_S
+
+
+class Session:
+    """The clients of one run, numbered from 0 and spread over the addresses. All keys begin with `prefix`."""
+
+    def __init__(self, target: Target, clients: int) -> None:
+        name = f"amberio-certificate-{uuid.uuid4().hex[:12]}"
+        self.target = target
+        self.clients = clients
+        self.bucket = target.bucket or name
+        self.prefix = f"{name}/"
+        self.origin_s = time.monotonic()
+        self.calls: list[Call] = []
+        self.acknowledged_writes = 0
+        self.servers: set[str] = set()
+        """The values of the Server header."""
+        self.connection_error = ""
+        self._room_bytes = SPARE_REPLY_BYTES
+        self._labels = itertools.count(1)
+        self._folders = itertools.count(1)
+        self._idle: dict[str, list[Connection]] = defaultdict(list)
+        self._failing_since_s: dict[str, float] = {}
+
+    def folder(self, purpose: str) -> str:
+        """A new prefix for keys."""
+        return f"{self.prefix}{purpose}-{next(self._folders)}/"
+
+    def body(self, size_bytes: int = SMALL_BYTES) -> Body:
+        """A body unlike any other."""
+        return (Piece(wire.label(next(self._labels)), size_bytes),)
+
+    async def send(self, client: int, request: Request) -> Call:
+        """Send a request, and back off if the store is unavailable. Raises HarnessError after OUTAGE_S of that."""
+        call, url = await self.attempt(client, request), self._url(client)
+        if not is_unanswered(call):
+            self._failing_since_s.pop(url, None)
+            return call
+        now_s = time.monotonic()
+        if now_s - self._failing_since_s.setdefault(url, now_s) > OUTAGE_S:
+            raise HarnessError(f"{url} has failed every request for {OUTAGE_S:g} s, so there is no verdict")
+        await asyncio.sleep(BACKOFF_S)
+        return call
+
+    async def attempt(self, client: int, request: Request) -> Call:
+        """Send a request. It is recorded even if the task is cancelled."""
+        url = self._url(client)
+        message = self._signed(url, wire.encode(request, self.bucket, self.target.region))
+        invoke_us, reply = self._now_us(), Reply(NO_REPLY, "Interrupted")
+        try:
+            reply = await self._exchange(url, request, message)
+        finally:
+            call = Call(
+                len(self.calls), f"c{client}", f"{url}/{self.bucket}", request, reply, invoke_us, self._now_us()
+            )
+            self.calls.append(call)
+        self.acknowledged_writes += call.is_ok and request.action in PUTS
+        return call
+
+    async def put(self, client: int, key: str, size_bytes: int = SMALL_BYTES) -> Call:
+        """Write a new body without a condition."""
+        return await self.send(client, Request("PutObject", key, self.body(size_bytes)))
+
+    async def get(self, client: int, key: str) -> Call:
+        """Read the whole current object."""
+        return await self.send(client, Request("GetObject", key))
+
+    async def pages(self, client: int, request: Request) -> list[Call]:
+        """Follow a list to its end, or until a page fails or leads back to an earlier one."""
+        pages: list[Call] = []
+        while len(pages) < PAGES_MAX and all(request != page.request for page in pages):
+            pages.append(await self.send(client, request))
+            reply = pages[-1].reply
+            last_key = reply.entries[-1].key if reply.entries and request.action == "ListObjects" else ""
+            token = reply.next_token or last_key
+            if not reply.is_truncated or not token:
+                break
+            last = max((request.after, *reply.prefixes, *(entry.key for entry in reply.entries)))
+            request = replace(request, after=reply.next_after or last, token=token)
+        return pages
+
+    def close(self) -> None:
+        """Close the idle connections."""
+        for connection in itertools.chain(*self._idle.values()):
+            connection.close()
+
+    def _url(self, client: int) -> str:
+        return self.target.urls[client % len(self.target.urls)]
+
+    def _now_us(self) -> int:
+        return int((time.monotonic() - self.origin_s) * 1e6)
+
+    def _signed(self, url: str, message: HttpRequest) -> HttpRequest:
+        headers = {"host": urlsplit(url).netloc, **message.headers}
+        if self.target.credentials is not None:
+            signable = AWSRequest(message.method, url + message.target, headers)
+            _Signer(self.target.credentials.get_frozen_credentials(), "s3", self.target.region).add_auth(signable)
+            headers = dict(signable.headers.items())
+        return message._replace(headers=headers)
+
+    async def _exchange(self, url: str, request: Request, message: HttpRequest) -> Reply:
+        idle = self._idle[url]
+        while idle and not idle[-1].is_open:
+            idle.pop()
+        try:
+            connection = idle.pop() if idle else await connect(urlsplit(url))
+            response = await connection.exchange(message, request.delivery, self.target.timeout_s)
+        except NotSent as error:
+            self.connection_error = str(error)
+            return Reply(NO_REPLY, NOT_SENT)
+        except Lost as error:
+            return Reply(NO_REPLY, str(error))
+        idle.append(connection)
+        return self._admit(wire.decode(request, response), response.headers.get("server", ""))
+
+    def _admit(self, reply: Reply, server: str) -> Reply:
+        self._room_bytes += REPLY_BYTES
+        size_bytes = len(msgspec.json.encode(reply)) + len(server)
+        if size_bytes > self._room_bytes:
+            return Reply(NO_REPLY, "OversizedResponse")
+        self._room_bytes -= size_bytes
+        if server:
+            self.servers.add(server)
+        return reply
+
+
+class _Signer(S3SigV4Auth):  # type: ignore[misc]
+    def payload(self, request: AWSRequest) -> str:
+        return wire.UNSIGNED_PAYLOAD
+
+
+def is_unanswered(call: Call) -> bool:
+    """Whether the store failed to say what became of a request, although the client waited for it."""
+    is_open = call.outcome == "unknown" or call.reply.code == NOT_SENT
+    return is_open and call.request.delivery not in ("cut", "unheard")
+
+
+async def together(work: Iterable[Coroutine[Any, Any, Result]]) -> list[Result]:
+    """Run coroutines concurrently. If one raises HarnessError, the others are cancelled, and it is raised."""
+    try:
+        async with asyncio.TaskGroup() as group:
+            tasks = [group.create_task(each) for each in work]
+    except* HarnessError as errors:
+        raise errors.exceptions[0] from None
+    return [task.result() for task in tasks]
